@@ -160,6 +160,8 @@ class LocalGetNodeInfoResponse(NodeSpace):
     """Whether the node only holds data of older layout versions"""
     connectionParameters: ConnectionParameters
     """Connection settings for clients"""
+    hasBackups: NotRequired[bool]
+    """Garage Lite: whether the node has scheduled backups"""
 
 
 class LocalSetNodeStorageLimitRequest(TypedDict, total=False):

@@ -75,6 +75,7 @@ async def get_node_info(context: AdminContext, request: None) -> LocalGetNodeInf
         "connectionParameters": connection,
         "isUp": True,
         "draining": draining(context, facts.node),
+        "hasBackups": bool(context.backups and context.backups.record.destinations),
     }
     if facts.rpc_address is not None:
         shown["addr"] = facts.rpc_address

@@ -8,10 +8,11 @@ import { Toasts } from "./parts/toasts.js";
 import { to, useRoute } from "./router.js";
 import { t } from "./texts.js";
 import { isReadOnly, offlineState, user } from "./user.js";
-import { html, useEffect, useErrorBoundary, useLayoutEffect, useState } from "./view.js";
+import { html, useEffect, useErrorBoundary, useLayoutEffect, useRef, useState } from "./view.js";
 
 const LOGO = `${new URL("./icon.svg", import.meta.url).pathname}#logo`;
 const OfflineBanner = lazy(() => withTexts(import("./parts/offline.js")), "OfflineBanner");
+const Banners = lazy(() => withTexts(import("./panels/bucket/restore/alerts.js")), "Banners");
 const JobList = lazy(() => withTexts(import("./parts/folder-job.js")), "JobList");
 
 /** Without a quorum, only the box's own administrator has more than the files. */
@@ -45,6 +46,7 @@ export function Shell() {
         <p class="side-foot"><a href="/manual/" target="_blank">${t("shell.manual")}</a></p>
       </nav>
       <main id="main" tabindex="-1">${user.offline && html`<${OfflineBanner} ...${offlineState()} />`}
+        ${name === "buckets" && !user.offline && html`<${MassChanges} />`}
         ${name === "buckets" && !user.offline && warnings.map((find) => html`<${Attention} find=${find} />`)}
         <${Page} key=${name === "buckets" ? `${name} ${isReadOnly()}` : name} Panel=${PANELS[name].Panel} parts=${rest} query=${query} /></main>
       <div class="corner"><${Toasts} /><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
@@ -60,8 +62,8 @@ async function fetchWarning(signal) {
     return own ? ["shell.own_quota", "buckets", "space"] : shared && ["shell.shared_quota"];
   }
   const { troubles, safety } = await read("ListClusterTroubles", {}, { signal });
-  if (!safety.writable || troubles.some(({ kind }) => kind !== "quota_full")) return ["shell.problem", "overview"];
-  return troubles.length > 0 && ["shell.quota", "overview"];
+  if (!safety.writable || troubles.some(({ kind }) => !["quota_full", "mass_change"].includes(kind))) return ["shell.problem", "overview"];
+  return troubles.some(({ kind }) => kind === "quota_full") && ["shell.quota", "overview"];
 }
 
 async function fetchBackupWarning(signal) {
@@ -79,6 +81,13 @@ function Attention({ find }) {
   const actions = html`<div class="row"><a href=${to(...route)}>${t("shell.see_problem")}</a>
     ${route[0] === "settings" && html`<button class="button small quiet" onClick=${dismiss}>${t("shell.dismiss")}</button>`}</div>`;
   return text && html`<div class="page banner"><${Notice} kind="warn" action=${route[0] && actions}>${t(text)}<//></div>`;
+}
+
+/** The banners stay loaded after the last alert has ended, because its dialog may still be open. */
+function MassChanges() {
+  const { data, reload } = useQuery((signal) => request("/api/mass-changes", { signal }), [], 30);
+  const isNeeded = (useRef(false).current ||= data?.length > 0);
+  return isNeeded && html`<${Banners} alerts=${data} reload=${reload} />`;
 }
 
 /** Load the list of jobs on files once there is one. */

@@ -2,7 +2,7 @@
 import { change, read } from "../../api.js";
 import { Job, useJobs } from "../../parts/job.js";
 import { ErrorNotice } from "../../parts/status.js";
-import { bytes, locale, sanitizeName, t } from "../../texts.js";
+import { bytes, locale, sanitizeName, serverText, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 
 export const withZone = (when) => new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "long" });
@@ -43,14 +43,14 @@ export function Report({ job, title, texts, cancel, actions, progress, unlisted 
   const warnings = { lifecycle: t(`${texts}.warn_lifecycle`), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock"), rename: t("rewind.warn_rename"), later: t("rewind.warn_later") };
   const failures = job.failures.map(({ key, reason }) => `${key}: ${reason}`);
   return html`<h3>${title}</h3>
-    ${job.warnings.map(({ code, message }) => html`<p key=${message} class="notice warn">${warnings[code] ?? message}</p>`)}
+    ${job.warnings.map(({ code, message }) => html`<p key=${message} class="notice warn">${warnings[code] ?? serverText(message)}</p>`)}
     <${Job} status=${states[state]} progress=${state === "running" && (progress ?? { label: t(`${texts}.title`) })} actions=${actions} cancel=${cancel}>${children}
       ${failed > unlisted && html`<${Keys} title=${t(`${texts}.failures`, { n: failed - unlisted })} names=${failures} total=${failed - unlisted} />`}<//>`;
 }
 
 /** The number and size of some objects in the text with the key `text`, and the first of their names. */
-export const Tally = ({ text, tally: { objects, bytes: size, examples } }) => html`
-  <${Keys} title=${t(text, { n: objects, size: bytes(size) })} names=${examples} total=${objects} />`;
+export const Tally = ({ text, tally: { objects, bytes: size, examples }, shown }) => html`
+  <${Keys} title=${t(text, { n: objects, size: bytes(size) })} names=${examples.slice(0, shown)} total=${objects} />`;
 
 const Keys = ({ title, names, total }) => html`
   <div><p>${title}</p>

@@ -8,6 +8,7 @@ import { QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, locale, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { OpenAlerts } from "./restore/alerts.js";
 import { useUsage } from "./versions/usage.js";
 
 export const ACTIONS = {
@@ -93,5 +94,5 @@ function ConfirmRule({ bucket, kind, rule, add, close }) {
   return html`<${Form} action=${t("add")} danger disabled=${!usage.data} close=${close} submit=${submit}>
     <p>${describeRule(rule)}</p>
     <${QueryResult} result=${usage}>${(counts) => html`<strong>${affectedText(kind, counts)}</strong>`}<//>
-    <${Password} /><//>`;
+    ${kind === "versions" && html`<${OpenAlerts} buckets=${[bucket]} />`}<${Password} /><//>`;
 }

@@ -13,14 +13,12 @@ import { ObjectLock } from "./object-lock.js";
 import { Policy, PublicAccess } from "./policy.js";
 import { Quotas } from "./quotas.js";
 import { Purge } from "./purge.js";
-import { Restore } from "./restore.js";
 import { EmptyBucket } from "./versions/empty.js";
 import { Suspend, Versioning } from "./versions/versioning.js";
 
 const PAGES = {
   general: [Aliases, Quotas, Encryption, EmptyBucket, DeleteBucket],
   protection: [Versioning],
-  recovery: [Restore],
   applications: [Cors, Notifications, Compatibility],
   advanced: [Lifecycle, Suspend, ObjectLock, Policy, PublicAccess, Purge],
 };

@@ -7,6 +7,7 @@ import { t } from "../../../texts.js";
 import { html } from "../../../view.js";
 import { DeleteDialog } from "../delete-files.js";
 import { Preview } from "../preview.js";
+import { GoBack } from "../restore/dialog.js";
 import { ShareDialog } from "../sharing.js";
 import { HistoryDialog } from "../versions/history.js";
 import { Actions } from "./actions.js";
@@ -24,6 +25,8 @@ export function Dialogs({ name, entry, keys, everything, isResumed, ...shared })
   const ofEntry = { preview: Viewer, actions: Actions, share: ShareDialog, folder: NewFolder };
   if (name in ofEntry) return html`<${ofEntry[name]} ...${shared} object=${entry} />`;
   if (name === "history") return html`<${HistoryDialog} ...${shared} name=${entry.key} />`;
+  if (name === "rewind")
+    return html`<${GoBack} bucketId=${shared.bucket.id} scope=${{ prefix: entry.key }} close=${shared.close} />`;
   if (name === "delete")
     return html`<${DeleteDialog} ...${shared} names=${keys} everything=${everything} />`;
   return html`<${MoveDialog} ...${shared} keys=${keys} everything=${everything} mode=${name} />`;

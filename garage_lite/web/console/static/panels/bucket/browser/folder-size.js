@@ -7,7 +7,7 @@ import { isFolder } from "./folder.js";
 let lastCount = Promise.resolve();
 
 /** Until a bucket has its file index, the node counts a part with each request. */
-export async function measure(bucket, folder, signal) {
+async function measure(bucket, folder, signal) {
   let total = { files: 0, size: 0 };
   do {
     const query = { folder, from: total.next ?? undefined };

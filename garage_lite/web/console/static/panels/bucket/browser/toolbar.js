@@ -4,7 +4,7 @@ import { SearchBox } from "../../../parts/list.js";
 import { mediaKind } from "../../../photos/kinds.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { isReadOnly, mayWrite } from "../../../user.js";
+import { isReadOnly, mayGoBack, mayWrite } from "../../../user.js";
 import { html, useRef, useState } from "../../../view.js";
 import { titleOf } from "../name.js";
 import { UploadButtons } from "./adding.js";
@@ -60,6 +60,7 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
         ${mayWrite(bucket, at) && button("folder", "files.new_folder", () => open("folder"))}
         ${isGiven(bucket, at) && !isReadOnly() && button("share", "share", () => open("share", { key: at }))}
         ${download && button("down", "files.zip", download, packing)}
+        ${mayGoBack(bucket, at) && button("history", "browser.go_back", () => open("rewind", { key: at }))}
       </div>
     </div>
     <${ViewOptions} ...${options} />

@@ -9,6 +9,7 @@ import { html, useEffect, useRef, useState } from "../../../view.js";
 import { namesOf } from "../../settings/backup/summary.js";
 import { checkName, NameField } from "../delete-bucket.js";
 import { titleOf } from "../name.js";
+import { OpenAlerts } from "../restore/alerts.js";
 import { sumOf, useUsage } from "./usage.js";
 
 const EXAMPLES_MAX = 10;
@@ -66,6 +67,7 @@ function EmptyDialog({ buckets, texts, reload, close }) {
       ${!report.running && report.left.length > 0 && button("emptying.resume", () => run({ ...report, error: null }))}
       ${report.running ? button("emptying.stop", stop) : button("close", close)}</div>`;
   const form = () => html`<${Form} action=${t(`${texts}.confirm`)} danger disabled=${!usage.data} ...${{ close, submit }}>
+    <${OpenAlerts} buckets=${buckets} />
     <${QueryResult} result=${usage}>${(counts) => (texts === "bin" ? extents(counts) : all(counts, buckets[0]))}<//>
     ${buckets.some(({ objectLock }) => objectLock) && html`<${Notice}>${t("emptying.locks")}<//>`}
     <${Password} autofocus=${false} /><//>`;

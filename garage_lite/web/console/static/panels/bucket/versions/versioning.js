@@ -7,6 +7,7 @@ import { t } from "../../../texts.js";
 import { NumberInput } from "../../../typed.js";
 import { html, useState } from "../../../view.js";
 import { ACTIONS, affectedText, describeRule, editRules, filterOf, newRule } from "../lifecycle.js";
+import { OpenAlerts } from "../restore/alerts.js";
 import { usageText, useUsage } from "./usage.js";
 
 const oldOf = (rule) => rule.Status === "Enabled" && rule.NoncurrentVersionExpiration;
@@ -53,7 +54,7 @@ export function Versioning({ bucket, reload }) {
     <label class="row">${t("versions.keep_for")}<${NumberInput} class="days" name="days" min="1" step="1"
       defaultValue=${shown} onValue=${(value) => setDays(value || Infinity)} />${t("versions.days")}</label>
     <p class="hint">${danger && usage.data ? affectedText("versions", usage.data) : t("versions.days_hint")}</p>
-    ${danger && html`<${Password} autofocus=${false} />`}<//>`;
+    ${danger && html`<${OpenAlerts} buckets=${[bucket]} /><${Password} autofocus=${false} />`}<//>`;
   const warn = (text) => html`<${Notice} kind="warn">${text}<//>`;
   const others = rules.filter((rule) => expires(rule) || (oldOf(rule) && !isBinRule(rule)));
   return html`<section class="card stack"><h2>${t("versions.keep")}</h2>

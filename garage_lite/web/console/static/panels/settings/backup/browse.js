@@ -3,8 +3,9 @@
 // The route's query holds the destination, the generation's time (`at`), the bucket and the folder.
 import { change, read, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
-import { Check, Field, FormDialog, Password, VERBATIM } from "../../../parts/dialog.js";
+import { Field, FormDialog, VERBATIM } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
+import { useJobs } from "../../../parts/job.js";
 import { Choice, PagedList, readAll } from "../../../parts/list.js";
 import { ErrorNotice, Notice, QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
@@ -13,10 +14,10 @@ import { go, to } from "../../../router.js";
 import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
 import { bucketName } from "../../../typed.js";
 import { html, useState } from "../../../view.js";
-import { measure } from "../../bucket/browser/folder-size.js";
 import { bucketOptions } from "../../bucket/name.js";
+import { GoBack } from "../../bucket/restore/dialog.js";
+import { folderOf } from "../../bucket/restore/report.js";
 import { Listing, fetchListing } from "./listing.js";
-import { RestoreJob, RunningRestores } from "./restore-job.js";
 import { contentsOf, fetchStatus, titleOf, usePlaces } from "./summary.js";
 
 const NEW = "new";
@@ -27,11 +28,9 @@ export function BackupBrowser({ query }) {
   const place = Object.fromEntries(query);
   const { destination } = place;
   const result = useQuery(() => read("ListBackupGenerations", { destination }), [destination]);
-  const [job, setJob] = useState(null);
   return html`<header class="stack tight"><a class="back row" href=${to("settings")}><${Icon} name="back" />${t("shell.settings")}</a>
     <${Title}>${t("retrieve.title")}<//><${DestinationName} destination=${destination} /></header>
-    ${job && html`<${RestoreJob} key=${job.id} started=${job} isNew />`}
-    <${RunningRestores} key=${destination} destination=${destination} except=${job?.id} />
+    <${RunningRestores} key=${destination} destination=${destination} />
     <${QueryResult} result=${result}>${({ generations }) => {
       if (!generations.length) return html`<p>${t("backup.never")}</p>`;
       const at = place.at ?? generations[0].madeAt;
@@ -39,7 +38,7 @@ export function BackupBrowser({ query }) {
         <select ...${attributes} onChange=${(event) => go("settings", "backup", { ...place, at: event.target.value })}>${generations.map((each) => html`
           <option key=${each.madeAt} value=${each.madeAt} selected=${each.madeAt === at}>
             ${[dateTime(each.madeAt), contentsOf(each), !each.isComplete && t("generations.incomplete"), each.isDamaged && t("generations.damaged")].filter(Boolean).join(" · ")}</option>`)}</select>`}<//></div>
-        <${Generation} key=${at} place=${{ ...place, at }} started=${setJob} />`;
+        <${Generation} key=${at} place=${{ ...place, at }} />`;
     }}<//>`;
 }
 
@@ -51,7 +50,7 @@ function DestinationName({ destination }) {
   return html`<p class="soft">${entry ? titleOf(entry, places[destination]) : "\u00a0"}</p>`;
 }
 
-function Generation({ place, started }) {
+function Generation({ place }) {
   const { destination, at, prefix = "" } = place;
   const [chosen, choose] = useState(null);
   const link = (bucket, folder) => to("settings", "backup", { destination, at, bucket: bucket?.id, prefix: folder });
@@ -65,8 +64,8 @@ function Generation({ place, started }) {
       ${bucket ? html`<${Folder} key=${bucket.id + prefix} request=${{ destination, to: at, bucket: bucket.id, prefix }} link=${(folder) => link(bucket, folder)}
         choose=${(scope) => choose({ bucket, scope })} />`
         : html`<${PagedList} items=${buckets} textOf=${(each) => each.names.join(" ") || each.id}>${(shown) => html`<${Entries}>${shown.map((each) => html`<${Entry} key=${each.id} icon="bucket" name=${labelOf(each)}
-          ...${each.isLeftOut ? { facts: t("plan.not_here") } : { href: link(each), restore: () => choose({ bucket: each, scope: {} }) }} />`)}<//>`}<//>`}
-      ${chosen && html`<${RestoreDialog} ...${chosen} destination=${destination} at=${at} close=${() => choose(null)} started=${started} />`}</section>`;
+          ...${each.isLeftOut ? { facts: t("plan.not_here") } : { href: link(each), restore: () => choose({ bucket: each, scope: { prefix: "" } }) }} />`)}<//>`}<//>`}
+      ${chosen && html`<${RestoreInto} ...${chosen} destination=${destination} at=${at} close=${() => choose(null)} />`}</section>`;
   }}<//>`;
 }
 
@@ -92,34 +91,26 @@ const Entry = ({ icon, name, href, facts, restore }) => html`<li><${Icon} name=$
   <div>${href ? html`<a class="row-link" href=${href}>${name}</a>` : name}${facts && html`<p class="soft small-text">${facts}</p>`}</div>
   ${restore && html`<button class="button small" aria-label=${t("retrieve.restore", { name })} onClick=${restore}>${t("restore.start")}</button>`}</li>`;
 
-/** `scope` is {key}, {prefix}, or {} for the whole bucket. */
-function RestoreDialog({ destination, at, bucket, scope, close, started }) {
+/** Chooses the bucket that gets the files. A preview needs one that exists. */
+function RestoreInto({ destination, at, bucket, scope, close }) {
   const result = useQuery(async (signal) => bucketOptions(await readAll("ListBuckets", signal)), []);
-  const [picked, setPicked] = useState(null);
-  const [replaces, setReplaces] = useState(false);
-  const options = result.data ?? [];
-  const target = picked ?? options.find(({ value }) => value === bucket.id)?.value ?? NEW;
-  const submit = async ({ name, overwrite, password }) => {
-    let bucketId = target;
-    if (target === NEW) {
-      bucketId = (await change("CreateBucket", { globalAlias: bucketName(name), withBin: true })).id;
-      await result.reload();
-      setPicked(bucketId); // If the restore is refused, the next attempt uses this bucket.
-    }
-    const body = { destination, to: at, bucket: bucket.id, bucketId, ...scope, overwrite: Boolean(overwrite) };
-    started({ ...(await change("RestoreFromBackup", body, undefined, password)), title });
-  };
-  const title = t("retrieve.scope", { name: sanitizeName(scope.key ?? scope.prefix ?? labelOf(bucket)), when: dateTime(at) });
-  return html`<${FormDialog} title=${title} action=${t("restore.start")} danger=${replaces && target !== NEW} close=${close} submit=${submit}>
-    <${QueryResult} result=${result}>${() => html`<div class="stack">
-      <${Choice} label=${t("retrieve.into")} name="target" options=${options} after=${[{ value: NEW, text: t("retrieve.new_bucket") }]} value=${target} setValue=${setPicked} />
-      ${target === NEW ? html`<${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} />`
-        : html`<${Overwrite} key=${target} bucketId=${target} scope=${scope} isOn=${replaces} setOn=${setReplaces} />`}
-      <${Password} /></div>`}<//><//>`;
+  const [picked, setPicked] = useState(bucket.id);
+  if (!result.data) return html`<${QueryResult} result=${result} />`;
+  const target = result.data.some(({ value }) => value === picked) ? picked : NEW;
+  const choice = html`<${Choice} label=${t("retrieve.into")} name="target" options=${result.data}
+    after=${[{ value: NEW, text: t("retrieve.new_bucket") }]} value=${target} setValue=${setPicked} />`;
+  const backup = { destination, bucket: bucket.id };
+  if (target !== NEW) return html`<${GoBack} key=${target} bucketId=${target} time=${at} ...${{ scope, backup, close }}>${choice}<//>`;
+  const create = async ({ name }) => setPicked((await change("CreateBucket", { globalAlias: bucketName(name), withBin: true })).id);
+  return html`<${FormDialog} title=${t("rewind.title")} action=${t("create")} close=${close} submit=${create} reload=${result.reload} done=${null}>${choice}
+    <${Field} label=${t("retrieve.new_name")} hint=${t("retrieve.new_hint")} name="name" required defaultValue=${bucket.names[0] ?? ""} ...${VERBATIM} /><//>`;
 }
 
-function Overwrite({ bucketId, scope, isOn, setOn }) {
-  const result = useQuery((signal) => isOn && (scope.key ? { files: 1 } : measure(bucketId, scope.prefix ?? "", signal)), [isOn]);
-  return html`<${Check} label=${t("retrieve.overwrite")} hint=${t("retrieve.overwrite_hint")} name="overwrite" checked=${isOn} onChange=${({ target }) => setOn(target.checked)} />
-    <${QueryResult} result=${result}>${({ files }) => files > 0 && html`<${Notice} kind="warn">${t("retrieve.replaces", { n: files })}<//>`}<//>`;
+function RunningRestores({ destination }) {
+  const { data = [], error } = useJobs(() => read("ListBackupRestores"));
+  const [shown, show] = useState(null);
+  const button = (job) => html`<button class="button small" onClick=${() => show(job)}>${t("shell.see_problem")}</button>`;
+  return html`<${ErrorNotice} error=${error} />${data.filter((job) => job.destination === destination && job.state === "running").map((job) => html`
+    <${Notice} key=${job.id} action=${button(job)}>${t("retrieve.job", { when: dateTime(job.startedAt) })}<//>`)}
+    ${shown && html`<${GoBack} bucketId=${shown.bucketId} scope=${{ prefix: folderOf(shown) }} close=${() => show(null)} />`}`;
 }
