@@ -103,16 +103,12 @@ def restore_the_deleted_file(page):
     expect(page.get_by_text("This backup has nothing here.")).to_be_visible()
     page.get_by_label("Backup", exact=True).select_option(index=1)
     press(page, "Restore cat")
-    overwrite = page.get_by_label("Replace files that have changed since")
-    expect(overwrite).not_to_be_checked()
-    overwrite.check()
-    expect(page.get_by_text("This can replace 1 current file.")).to_be_visible()
-    expect(page.locator("dialog .primary.danger")).to_be_visible()
-    look(page, "backup-overwrite")
-    overwrite.uncheck()
+    expect(page.get_by_text("Files that come back: 1 (")).to_be_visible(**SLOW)
+    look(page, "backup-preview")
     schedule(page)
     expect(page.get_by_text("The restore is complete.")).to_be_visible(**SLOW)
     look(page, "backup-browser")
+    press(page, "Close")
     page.get_by_role("main").get_by_role("link", name="Settings").click()
 
 
@@ -200,6 +196,7 @@ def old(browser, tmp_path_factory):
 
         with contextlib.closing(boto_client(Site(box.endpoint, key))) as s3:
             s3.delete_object(Bucket="photos", Key="cat")
+            s3.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
         press(page, "Back up now")
         page.get_by_text("History: 3 backups").click(**SLOW)
         expect(page.locator("article li").first).to_contain_text("0 files")

@@ -1,4 +1,4 @@
-"""Tests the console's cards that restore a bucket to an earlier time and purge later writes."""
+"""Tests the console's restore of a bucket to an earlier time, and its purge of later writes."""
 
 from __future__ import annotations
 
@@ -29,12 +29,13 @@ def test_a_preview_and_a_restore(page, node):
         s3.put_object(Bucket="papers", Key="<b>note</b>", Body=b"pay")
         bucket = Client(node).ask("GET", "/v2/GetBucketInfo", globalAlias="papers")["id"]
 
-        page.goto(f"{node.url}/#/buckets/{bucket}/settings?page=recovery")
+        page.goto(f"{node.url}/#/buckets/{bucket}/files")
+        page.get_by_role("button", name="Go back in time").click()
         page.get_by_label("Date and time").fill(page.evaluate(_LOCAL_TIME, then * 1000))
-        page.get_by_role("radio", name="All files").check()
+        page.get_by_label("Move newer files to the bin").check()
         page.get_by_role("button", name="Preview").click()
         expect(page.get_by_role("button", name="Restore now")).to_be_visible()
-        expect(page.get_by_text("<b>note</b>")).to_be_visible()
+        expect(page.locator("dialog").get_by_text("<b>note</b>")).to_be_visible()
         assert s3.get_object(Bucket="papers", Key="thesis")["Body"].read() == b"ransom"
         picture(page, "bucket-restore")
         check_accessible(page)
@@ -42,7 +43,8 @@ def test_a_preview_and_a_restore(page, node):
         expect(page.get_by_text("The restore is complete.")).to_be_visible()
         assert s3.get_object(Bucket="papers", Key="thesis")["Body"].read() == b"draft"
         page.reload()
-        expect(page.get_by_text("Marked as deleted: 1")).to_be_visible()
+        page.get_by_role("button", name="Go back in time").click()
+        expect(page.get_by_text("Moved to the bin: 1")).to_be_visible()
 
 
 def test_a_purge_removes_the_writes_of_the_chosen_key(page, node):

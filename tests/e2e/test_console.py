@@ -63,7 +63,7 @@ ROUTES = [
     "settings", "buckets/transfer", "buckets/links", "advanced", "advanced/tokens", "advanced/kit",
     *(f"settings/{name}" for name in ("disks", "network", "alerts", "security", "system")),
     *(f"buckets/{{bucket}}/settings?page={name}"
-      for name in ("protection", "recovery", "applications", "advanced")),
+      for name in ("protection", "applications", "advanced")),
 ]  # fmt: skip
 
 

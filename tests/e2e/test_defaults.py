@@ -200,10 +200,12 @@ def try_the_settings(home):
     agree(page)
     expect(page.get_by_text("1 file uploaded")).to_be_visible()
     home.files["files", "a (2).bin"] = file["buffer"]
+    press(page, "Go back in time")
+    agree(page)
     pressed = press_everything(page, f"{url}/deleted")
-    for name in ("general", "protection", "recovery", "advanced"):
+    for name in ("general", "protection", "advanced"):
         pressed += press_everything(page, f"{url}/settings?page={name}")
-    assert {"Empty the bin", "Empty this bucket", "Save", "Preview", "Add a rule"} <= set(pressed)
+    assert {"Empty the bin", "Empty this bucket", "Save", "Add a rule"} <= set(pressed)
 
 
 def have_applied_rules(boxes, day):

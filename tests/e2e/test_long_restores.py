@@ -81,6 +81,7 @@ def restore_files(page, box, proxy, address):
     expect(page.get_by_text("A file restore is paused")).to_be_visible(**SLOW)
     look(page, "backups-restore-paused")
     page.goto(url)
+    press(page, "Show")
     expect(page.get_by_text("Paused, together with")).to_be_visible(**SLOW)
     look(page, "file-restore-paused")
     press(page, "Resume")
@@ -119,7 +120,9 @@ def test_restores_continue_by_themselves(browser, node, tmp_path):
                 until(lambda: json.loads(box.cli("json-api", "GetBackupStatus"))["lastGood"])
                 s3.delete_object(Bucket="photos", Key="cat")
                 restore_files(page, box, proxy, address)
-                assert s3.get_object(Bucket="photos", Key="cat")["Body"].read() == CONTENT
+                (restored,) = (x["Key"] for x in s3.list_objects_v2(Bucket="photos")["Contents"])
+                assert restored.startswith("Restored 20") and restored.endswith("/cat")
+                assert s3.get_object(Bucket="photos", Key=restored)["Body"].read() == CONTENT
         with running_box(tmp_path / "new") as (box, _):
             plan = box.storage / "meta/restore-plan.json"
             proxy.inject(fail_after_the_first_megabyte, target="packs/", times=float("inf"))

@@ -168,19 +168,30 @@ def delete_the_file(page):
     expect(page.locator(".name-cell")).to_have_text(["My phone", *left])
 
 
+def preview_going_back(page, then):
+    press(page, "Go back in time")
+    type_into(page, "Date and time", then)
+    press(page, "Preview")
+    expect(page.get_by_role("button", name="Restore now")).to_be_visible()
+    expect(page.get_by_role("dialog").get_by_role("listitem")).to_have_text([LOST])
+    page.set_viewport_size(VIEWPORT | {"height": 980})
+    shoot(page, "restore")
+    page.set_viewport_size(VIEWPORT)
+    press(page, "Close")
+
+
 def restore_from_the_backup(page):
     go_to(page, "Settings")
     page.get_by_role("button", name="Restore and more").click()
     follow(page, "Restore files", "family")
     expect(page.get_by_role("button", name=f"Restore {LOST}")).to_be_visible()
     expect(page.get_by_text("Disk WD Elements")).to_be_visible()
-    shoot(page, "restore")
     press(page, f"Restore {LOST}")
     schedule(page)
     expect(page.get_by_text("The restore is complete.")).to_be_visible(**SLOW)
     log = page.evaluate("fetch('/api/audit').then((response) => response.text())")
     assert "RestoreFromBackup" in log and "incomplete" not in log
-    follow(page, "Open the bucket")
+    follow(page, "Open the folder")
 
 
 def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
@@ -199,7 +210,9 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         go_to(page, "Overview")
         expect(page.get_by_text("Last successful backup:")).to_be_visible()
         shoot(page, "overview")
+        then = page.evaluate("new Date().toLocaleString('sv')").replace(" ", "T")
         delete_the_file(page)
+        preview_going_back(page, then.removesuffix(":00"))
         restore_from_the_backup(page)
         press(page, LOST)
         with page.expect_download() as download:

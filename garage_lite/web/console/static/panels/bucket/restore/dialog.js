@@ -6,7 +6,7 @@ import { Check, Dialog, Field, Form, Password, withFields } from "../../../parts
 import { useJobs } from "../../../parts/job.js";
 import { Choice } from "../../../parts/list.js";
 import { ErrorNotice, Notice, QueryResult, Spinner } from "../../../parts/status.js";
-import { sanitizeName, t } from "../../../texts.js";
+import { dateTime, sanitizeName, t } from "../../../texts.js";
 import { user } from "../../../user.js";
 import { html, useEffect, useState } from "../../../view.js";
 import {
@@ -110,10 +110,12 @@ function Preview({ used, requestTo, destinations, sourceName, report, outcome, r
   const best = tried.find(sources.isUsable);
   const advice = (job) => {
     const name = sourceName(job.destination);
-    const { kind, rotation } =
+    const { kind, rotation, lastGood } =
       destinations.find((each) => each.destination === job.destination) ?? {};
+    // The name of a disk is known only while it is connected.
+    const last = lastGood && t("backup.last_good", { when: dateTime(lastGood.madeAt) });
     if (kind === "folder" && sources.hasWarning(job, "unreachable"))
-      return warn(t(rotation ? "rewind.connect_rotated" : "rewind.connect", { name }));
+      return warn([t(rotation ? "rewind.connect_rotated" : "rewind.connect", { name }), " ", last]);
     if (!sources.isUsable(job))
       return warn(t("rewind.unusable", { name, why: job.error ?? t("rewind.canceled") }));
     return rotation && warn(t("rewind.other_disk", { name }));

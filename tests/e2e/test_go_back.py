@@ -1,0 +1,180 @@
+"""Tests how "Go back in time" chooses its source, and when it answers an alert.
+
+The alerts are made up, and the restores are real. test_accident.py has a real alert.
+"""
+
+from datetime import UTC, datetime
+from itertools import count
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.e2e.backup_pages import look, press
+from tests.e2e.browser import PASSWORD, confirm, picture
+from tests.waiting import until
+from tests.web.console.visitor import Visitor, with_space
+
+NUMBERS = count()
+
+
+def now():
+    return datetime.now(UTC).isoformat(timespec="milliseconds")
+
+
+class Accident:
+    """The file docs/a is overwritten, after a backup if a folder for one is given."""
+
+    def __init__(self, page, node, backup=None, *, has_bin=True, bucket=None):
+        self.page, self.node, self.owner, self.answers = page, node, Visitor(node), []
+        self.owner.log_in("", PASSWORD)
+        self.name = f"papers{next(NUMBERS)}"
+        new = {"globalAlias": self.name, "withBin": has_bin}
+        self.id = bucket or node.asked("CreateBucket", new)["id"]
+        self.content = f"/api/objects/{self.id}/content"
+        self.owner.ask("PUT", self.content, b"good" * 5000, key="docs/a")
+        node.asked("SetBackupSchedule", {"remove": True})
+        if backup:
+            node.asked("SetBackupSchedule", {"destination": str(backup)})
+            until(lambda: node.asked("GetBackupStatus")["destinations"][0]["lastGood"])
+        self.alert = {"id": "1", "bucketId": self.id, "bucket": self.name, "before": now()}
+        page.route("**/api/mass-changes", self._list)
+        page.route("**/api/mass-changes/answer", self._answer)
+        self.owner.ask("PUT", self.content, b"bad", key="docs/a", password=PASSWORD)
+        self.alert |= {"folder": "docs/", "deleted": 0, "replaced": 1, "until": None}
+        self.alert |= {"firstAt": now(), "lastAt": now(), "accessKeyId": None, "device": None}
+
+    def _list(self, route):
+        route.fulfill(json=[] if self.answers else [self.alert])
+
+    def _answer(self, route):
+        self.answers.append(route.request.post_data_json)
+        route.fulfill(json={})
+
+    def undo(self, **alert):
+        self.alert |= alert
+        self.page.goto(self.node.url)
+        press(self.page, "Undo")
+
+    def is_back(self, key="docs/a"):
+        return self.owner.call("GET", self.content, key=key).body == b"good" * 5000
+
+    def empty_bin(self):
+        body = {"password": PASSWORD, "history": True}
+        self.owner.ask("POST", f"/api/objects/{self.id}/bin/empty", body)
+
+
+def see(page, *texts):
+    for text in texts:
+        expect(page.locator("dialog").last).to_contain_text(text)
+
+
+def shoot(page, name):
+    look(page, f"back-{name}")
+    picture(page, f"back-{name}-wide")
+
+
+def test_a_complete_restore_answers_the_alert(page, node):
+    accident, key = Accident(page, node), node.create_key("Laptop").access_key
+    accident.undo(accessKeyId=key, device="Laptop")
+    see(page, "Disconnect the device")
+    shoot(page, "device")
+    press(page, "Leave it connected")
+    see(page, "Source: The bin", "Files that come back: 1 ", "Changed files among them: 1")
+    shoot(page, "preview")
+    assert not accident.answers
+    confirm(page, "Restore now")
+    see(page, "The alert is closed.")
+    assert accident.is_back() and accident.answers == [{"id": "1"}]
+    assert key in [each["id"] for each in node.asked("ListKeys")]
+
+
+@pytest.mark.parametrize("more", [{"deleted": 1}, {"lastAt": "2999-01-01T00:00:00Z"}])
+def test_a_restore_that_may_miss_files_leaves_the_answer_to_the_user(page, node, more):
+    accident = Accident(page, node)
+    accident.undo(**more)
+    confirm(page, "Restore now")
+    see(page, "The restore is complete.", "The alert is still open.")
+    press(page, "Close the alert")
+    see(page, "lost for good")
+    assert not accident.answers
+    press(page.locator("dialog dialog"), "Close the alert")
+    see(page, "The alert is closed.")
+
+
+def test_an_emptied_bin_leads_to_the_backup_and_its_disk(page, node, tmp_path):
+    accident = Accident(page, node, tmp_path / "usb")
+    accident.empty_bin()
+    (tmp_path / "usb").rename(tmp_path / "away")
+    accident.undo()
+    see(page, "usb) is not connected", "The alert is still open.")
+    shoot(page, "disk")
+    (tmp_path / "away").rename(tmp_path / "usb")
+    press(page, "Preview")
+    confirm(page, "Restore now")
+    see(page, "The restore is complete.", "Source: Backup")
+    assert accident.is_back()
+
+
+def test_a_bucket_without_versions_gets_a_new_folder(page, node, tmp_path):
+    accident = Accident(page, node, tmp_path / "usb", has_bin=False)
+    accident.undo(until=accident.alert["firstAt"])
+    expect(page.get_by_text("only a backup can bring them back")).to_be_visible()
+    confirm(page, "Restore now")
+    see(page, "The restore is complete.", "“docs/Restored 20")
+    shoot(page, "folder")
+    page.get_by_role("link", name="Open the folder").click()
+    folder = page.locator(".path a", has_text="Restored").inner_text()
+    assert accident.is_back(f"docs/{folder}/a") and not accident.is_back()
+    shoot(page, "files")
+
+
+def test_a_deleted_bucket_goes_into_a_new_one(page, node, tmp_path):
+    accident = Accident(page, node, tmp_path / "usb")
+    node.asked("EmptyBucket", {"bucketId": accident.id})
+    node.asked(f"DeleteBucket?id={accident.id}", {})
+    page.goto(f"{node.url}/#/settings/backup?destination={tmp_path}/usb")
+    press(page, f"Restore {accident.name}")
+    press(page, "Create")
+    confirm(page, "Restore now")
+    see(page, "The restore is complete.")
+    new = node.asked(f"GetBucketInfo?globalAlias={accident.name}")["id"]
+    accident.content = f"/api/objects/{new}/content"
+    assert accident.is_back()
+
+
+def test_a_member_is_told_whom_to_ask(page, node):
+    zoe, space = with_space(node, "zoe")
+    page.context.add_cookies([{"name": "gl_s", "value": zoe.cookie[5:], "url": node.url}])
+    accident = Accident(page, node, bucket=space)
+    accident.empty_bin()
+    accident.undo(accessKeyId=node.create_key("Laptop").access_key, device="Laptop")
+    see(page, "administrator to disconnect it", "who may have them in a backup")
+
+
+def test_an_abandoned_preview_is_canceled(page, node):
+    def still_running(route):
+        jobs = node.asked(f"ListBucketRestores?bucketId={accident.id}")
+        route.fulfill(json=[job | {"state": "running"} for job in jobs])
+
+    accident = Accident(page, node)
+    page.route("**/ListBucketRestores?*", still_running)
+    accident.undo()
+    see(page, "Files that come back: 1 ")
+    with page.expect_request("**/CancelBucketRestore"):
+        press(page, "Close")
+
+
+def test_removing_versions_warns_until_the_alert_is_answered(page, node):
+    accident, warning = Accident(page, node), page.get_by_text("nobody has answered that alert")
+    page.goto(f"{node.url}/#/buckets/{accident.id}/settings?page=protection")
+    page.locator("input.days").fill("2")
+    expect(warning).to_be_visible()
+    page.goto(f"{node.url}/#/buckets/space?bucketId={accident.id}")
+    press(page, "Free space…")
+    expect(warning).to_be_visible()
+    shoot(page, "warning")
+    press(page, "Cancel")
+    press(page, "That was intended")
+    shoot(page, "intended")
+    press(page, "Close the alert")
+    expect(page.get_by_text("Many files")).to_have_count(0)
