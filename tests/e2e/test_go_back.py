@@ -3,6 +3,7 @@
 The alerts are made up, and the restores are real. test_accident.py has a real alert.
 """
 
+import random
 from datetime import UTC, datetime
 from itertools import count
 
@@ -15,6 +16,7 @@ from tests.waiting import until
 from tests.web.console.visitor import Visitor, with_space
 
 NUMBERS = count()
+GOOD = random.Random(1).randbytes(500_000)
 
 
 def now():
@@ -31,7 +33,7 @@ class Accident:
         new = {"globalAlias": self.name, "withBin": has_bin}
         self.id = bucket or node.asked("CreateBucket", new)["id"]
         self.content = f"/api/objects/{self.id}/content"
-        self.owner.ask("PUT", self.content, b"good" * 5000, key="docs/a")
+        self.owner.ask("PUT", self.content, GOOD, key="docs/a")
         node.asked("SetBackupSchedule", {"remove": True})
         if backup:
             node.asked("SetBackupSchedule", {"destination": str(backup)})
@@ -56,7 +58,7 @@ class Accident:
         press(self.page, "Undo")
 
     def is_back(self, key="docs/a"):
-        return self.owner.call("GET", self.content, key=key).body == b"good" * 5000
+        return self.owner.call("GET", self.content, key=key).body == GOOD
 
     def empty_bin(self):
         body = {"password": PASSWORD, "history": True}
@@ -139,6 +141,20 @@ def test_a_deleted_bucket_goes_into_a_new_one(page, node, tmp_path):
     see(page, "The restore is complete.")
     new = node.asked(f"GetBucketInfo?globalAlias={accident.name}")["id"]
     accident.content = f"/api/objects/{new}/content"
+    assert accident.is_back()
+
+
+def test_a_damaged_file_is_repaired_in_place(page, node, tmp_path):
+    accident, data = Accident(page, node, tmp_path / "usb", has_bin=False), node.directory / "data"
+    accident.owner.ask("PUT", accident.content, GOOD, key="docs/a", password=PASSWORD)
+    blocks = [path for path in data.rglob("*") if len(path.name) >= 64]
+    assert blocks
+    for path in blocks:
+        path.unlink()
+    page.goto(f"{node.url}/#/settings/backup?destination={tmp_path}/usb")
+    press(page, f"Restore {accident.name}")
+    confirm(page, "Restore now")
+    see(page, "The restore is complete.")
     assert accident.is_back()
 
 

@@ -51,7 +51,7 @@ export function NumberInput({ type, min = -Infinity, max = Infinity, step, onVal
     return () => form?.removeEventListener("formdata", submit);
   });
   const report = (listener) => () => {
-    const value = read();
+    const value = element.current && read(); // Removing an edited field also fires `change`.
     if (value !== null) listener?.(value);
   };
   if (attributes.defaultValue) attributes.defaultValue = localized(attributes.defaultValue);

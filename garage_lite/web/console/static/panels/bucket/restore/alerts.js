@@ -40,8 +40,8 @@ const Answer = ({
 function Undo({ alert, reload, close }) {
   const { accessKeyId, bucketId, folder: prefix, before } = alert;
   const [isDecided, decide] = useState(!accessKeyId);
-  const keys = useQuery((signal) => readAll("ListKeys", signal), []);
-  const isOutOfReach = accessKeyId && keys.data?.every(({ id }) => id !== accessKeyId);
+  const keys = useQuery((signal) => readAll("ListKeysInfo", signal), []);
+  const isOutOfReach = accessKeyId && keys.data?.every((key) => key.accessKeyId !== accessKeyId);
   const name = sanitizeName(alert.device ?? accessKeyId ?? "");
   const outcome = (job) => html`<${Outcome} key=${job?.id} ...${{ alert, job, reload }} />`;
   if (isDecided || isOutOfReach)
