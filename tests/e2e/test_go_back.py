@@ -147,7 +147,7 @@ def test_a_deleted_bucket_goes_into_a_new_one(page, node, tmp_path):
 def test_a_damaged_file_is_repaired_in_place(page, node, tmp_path):
     accident, data = Accident(page, node, tmp_path / "usb", has_bin=False), node.directory / "data"
     accident.owner.ask("PUT", accident.content, GOOD, key="docs/a", password=PASSWORD)
-    blocks = [path for path in data.rglob("*") if len(path.name) >= 64]
+    blocks = [path for path in data.rglob("*") if path.is_file() and GOOD[:64] in path.read_bytes()]
     assert blocks
     for path in blocks:
         path.unlink()

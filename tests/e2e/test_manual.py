@@ -174,7 +174,7 @@ def preview_going_back(page, then):
     press(page, "Preview")
     expect(page.get_by_role("button", name="Restore now")).to_be_visible()
     expect(page.get_by_role("dialog").get_by_role("listitem")).to_have_text([LOST])
-    page.set_viewport_size(VIEWPORT | {"height": 980})
+    page.set_viewport_size(VIEWPORT | {"height": 760})
     shoot(page, "restore")
     page.set_viewport_size(VIEWPORT)
     press(page, "Close")

@@ -2,7 +2,7 @@
 import { change, read } from "../../api.js";
 import { Job, useJobs } from "../../parts/job.js";
 import { ErrorNotice } from "../../parts/status.js";
-import { bytes, locale, sanitizeName, serverText, t } from "../../texts.js";
+import { bytes, hasText, locale, sanitizeName, serverText, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
 
 export const withZone = (when) => new Date(when).toLocaleString(locale(), { dateStyle: "medium", timeStyle: "long" });
@@ -40,10 +40,13 @@ export function Report({ job, title, texts, cancel, actions, progress, unlisted 
     canceled: t("rewind.canceled"),
     failed: t("rewind.failed", { why: job.error }),
   };
-  const warnings = { lifecycle: t(`${texts}.warn_lifecycle`), versioning: t("rewind.warn_versioning"), clock: t("rewind.warn_clock"), rename: t("rewind.warn_rename"), later: t("rewind.warn_later") };
+  const warning = ({ code, message }) => {
+    const key = [`${texts}.warn_${code}`, `rewind.warn_${code}`].find(hasText);
+    return key ? t(key, { times: job.generations?.map(withZone).join(" · ") }) : serverText(message);
+  };
   const failures = job.failures.map(({ key, reason }) => `${key}: ${reason}`);
   return html`<h3>${title}</h3>
-    ${job.warnings.map(({ code, message }) => html`<p key=${message} class="notice warn">${warnings[code] ?? serverText(message)}</p>`)}
+    ${job.warnings.map((each) => html`<p key=${each.message} class="notice warn">${warning(each)}</p>`)}
     <${Job} status=${states[state]} progress=${state === "running" && (progress ?? { label: t(`${texts}.title`) })} actions=${actions} cancel=${cancel}>${children}
       ${failed > unlisted && html`<${Keys} title=${t(`${texts}.failures`, { n: failed - unlisted })} names=${failures} total=${failed - unlisted} />`}<//>`;
 }
@@ -54,5 +57,5 @@ export const Tally = ({ text, tally: { objects, bytes: size, examples }, shown }
 
 const Keys = ({ title, names, total }) => html`
   <div><p>${title}</p>
-    ${names.length > 0 && html`<ul class="names">${names.map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>`}
-    ${total > names.length && html`<p class="soft">${t("uploads.more", { n: total - names.length })}</p>`}</div>`;
+    ${names.length > 0 && html`<ul class="names soft small-text examples">${names.map((name) => html`<li key=${name}>${sanitizeName(name)}</li>`)}</ul>`}
+    ${total > names.length && html`<p class="soft small-text">${t("uploads.more", { n: total - names.length })}</p>`}</div>`;

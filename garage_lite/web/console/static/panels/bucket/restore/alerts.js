@@ -50,7 +50,7 @@ function Undo({ alert, reload, close }) {
   const disconnect = () => request("/api/devices/lost", { body: { accessKeyId } });
   return html`<${Dialog} title=${t("mass.disconnect_first", { name })} close=${close}>
     <${QueryResult} result=${keys}>${() => html`<${Form} action=${t("mass.disconnect")} danger
-      submit=${disconnect} done=${() => decide(true)}><p>${t("mass.disconnect_hint")}</p><//>`}<//>
+      close=${close} submit=${disconnect} done=${() => decide(true)}><p>${t("mass.disconnect_hint")}</p><//>`}<//>
     <div class="actions"><button class="button" onClick=${() => decide(true)}>${t("mass.stay")}</button></div><//>`;
 }
 

@@ -42,7 +42,7 @@ export function GoBack({ bucketId: id, children, ...props }) {
   const jobs = useJobs(() => latestJob(id), [id], sources.isRunning);
   const steps = ([bucket, status]) => html`<${QueryResult} result=${jobs}>
     ${(job) => html`<${Steps} ...${{ ...props, bucket, status, job }} reload=${jobs.reload} />`}<//>`;
-  return html`<${Dialog} title=${t("rewind.title")} close=${props.close}>
+  return html`<${Dialog} title=${t("rewind.title")} close=${props.close} wide>
     ${children}<${QueryResult} result=${useQuery(load, [id])}>${steps}<//>
     <div class="actions"><button class="button" onClick=${props.close}>${t("close")}</button></div><//>`;
 }
@@ -90,7 +90,7 @@ function Steps({ bucket, status, job, reload, scope, time, backup, outcome, clos
     checked=${chosen.removes} onChange=${({ target }) => edit({ removes: target.checked })} />`;
   const preview = html`<${Preview} key=${attempt} ...${{ used, requestTo, destinations, sourceName, report, outcome }}
     removes=${chosen.removes} started=${() => reload().then(() => setAttempt(0))} />`;
-  return html`<div class="stack"><form class="stack" onSubmit=${withFields(() => setAttempt(attempt + 1))}>
+  return html`<div class="stack tight"><form class="go-back" onSubmit=${withFields(() => setAttempt(attempt + 1))}>
       <p>${t("rewind.hint", { name: sanitizeName(`${titleOf(bucket)}/${path}`.replace(/\/$/, "")) })}</p>
       <${Field} label=${t("rewind.to")} hint=${zoneHint()} name="rewind-to" type="datetime-local" step="1" required
         defaultValue=${chosen.time && localTime(chosen.time)} onInput=${({ target }) => edit({ time: target.value })} />
