@@ -91,7 +91,7 @@ REQUIREMENTS: Final = {
         libraries=("libc6-dev",),
         node_modules=True,
         from_conda=(environment.GECKODRIVER,),
-        outside_selection=("firefox-esr", "webkit2gtk-driver", "xvfb"),
+        outside_selection=("firefox-esr", "webkit2gtk-driver", "xvfb", "davfs2", "fuse3", "procps"),
     ),
     "applications": Requirements(
         {

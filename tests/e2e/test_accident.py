@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from playwright.sync_api import expect
 
-from tests.clients.drives import Drive, gvfs_fuse
+from tests.clients.drives import Drive, davfs2
 from tests.cluster.agreement import settle
 from tests.cluster.shared_clock import SharedClock
 from tests.e2e.backup_pages import SLOW, look, press, running_box
@@ -94,7 +94,7 @@ def test_every_original_comes_back(browser, tmp_path, record_property, boxes, da
             home.drive.store(f"Papers/{name}", content)
         home.go_to_day(2)
         assert home.alerts() == []
-        with gvfs_fuse(home.drive) as mounted:
+        with davfs2(home.drive, "delay_upload 0") as mounted:
             began = time.monotonic()
             attack(home, mounted.path / "Papers")
         ended = time.monotonic()
