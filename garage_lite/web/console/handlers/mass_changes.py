@@ -7,15 +7,19 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.accounts import Level
+from garage_lite.core.model.accounts import CREATOR, Level
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 
 
 def _may_answer(ctx: RequestContext, bucket: str) -> bool:
-    level = ctx.account and ctx.account.level(BucketId(bytes.fromhex(bucket)))
-    return not ctx.is_member or level is Level.OWNER
+    """A member has no owner's rights in a private space, so there writing is enough."""
+    bucket_id = BucketId(bytes.fromhex(bucket))
+    level = ctx.account.level(bucket_id) if ctx.account else None
+    found = next((each for each in ctx.node.admin.catalog.buckets() if each.id == bucket_id), None)
+    needed = Level.EDIT if found and found.documents.get(CREATOR) == ctx.account_id else Level.OWNER
+    return not ctx.is_member or (level is not None and level.includes(needed))
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:

@@ -85,9 +85,9 @@ function Attention({ find }) {
 
 /** The banners stay loaded after the last alert has ended, because its dialog may still be open. */
 function MassChanges() {
-  const { data, reload } = useQuery((signal) => request("/api/mass-changes", { signal }), [], 30);
-  const isNeeded = (useRef(false).current ||= data?.length > 0);
-  return isNeeded && html`<${Banners} alerts=${data} reload=${reload} />`;
+  const { data = [], error, reload } = useQuery((signal) => request("/api/mass-changes", { signal }), [], 30);
+  const isNeeded = (useRef(false).current ||= data.length > 0 || error?.status === 500);
+  return isNeeded && html`<${Banners} alerts=${data} error=${error} reload=${reload} />`;
 }
 
 /** Load the list of jobs on files once there is one. */

@@ -20,14 +20,14 @@ function describe({ bucket, folder, firstAt, until, device, ...counts }) {
     ${" "}${until ? t(isAfter(firstAt) ? limit : "mass.no_versions", { when: dateTime(until) }) : t("mass.no_limit")}`;
 }
 
-export function Banners({ alerts, reload }) {
+export function Banners({ alerts, error, reload }) {
   const [undone, undo] = useState(null);
   const actions = (alert) => html`<div class="row">
     <button class="button small primary" onClick=${() => undo(alert)}>${t("mass.undo")}</button>
     <${Answer} alert=${alert} label=${t("mass.intended")} reload=${reload} /></div>`;
   const banner = (alert) => html`<div key=${alert.id} class="page banner">
     <${Notice} kind="bad" action=${actions(alert)}>${describe(alert)}<//></div>`;
-  return html`${alerts.map(banner)}
+  return html`${alerts.map(banner)}<${ErrorNotice} error=${error} />
     ${undone && html`<${Undo} key="undo" alert=${undone} reload=${reload} close=${() => undo(null)} />`}`;
 }
 

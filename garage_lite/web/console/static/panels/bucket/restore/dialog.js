@@ -39,11 +39,13 @@ async function latestJob(bucketId) {
 export function GoBack({ bucketId: id, children, ...props }) {
   const load = () =>
     Promise.all([read("GetBucketInfo", { id }), user.administrator ? fetchStatus() : null]);
+  const result = useQuery(load, [id]);
   const jobs = useJobs(() => latestJob(id), [id], sources.isRunning);
   const steps = ([bucket, status]) => html`<${QueryResult} result=${jobs}>
     ${(job) => html`<${Steps} ...${{ ...props, bucket, status, job }} reload=${jobs.reload} />`}<//>`;
   return html`<${Dialog} title=${t("rewind.title")} close=${props.close} wide>
-    ${children}<${QueryResult} result=${useQuery(load, [id])}>${steps}<//>
+    ${children}<${QueryResult} result=${result}>${steps}<//>
+    ${result.error?.status === 404 && warn(t("rewind.no_bucket"))}
     <div class="actions"><button class="button" onClick=${props.close}>${t("close")}</button></div><//>`;
 }
 

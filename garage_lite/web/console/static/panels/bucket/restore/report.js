@@ -42,7 +42,6 @@ export function RestoreReport({ job, sourceName, close }) {
     ${tally(newFolder ? "rewind.differ" : "rewind.replaced", job.replaced)}
     ${tally(preview ? "rewind.to_delete" : "rewind.deleted", job.deleted)}
     ${tally("retrieve.kept", job.kept)}${tally("retrieve.not_sent_count", job.notSent)}
-    <p>${t("rewind.unchanged", { n: job.unchanged })}</p>
     ${job.namesFile && html`<p class="soft small-text">${t("retrieve.names_file", { path: job.namesFile })}</p>`}
     ${newFolder && job.restored.objects > 0 && html`<p>${t("rewind.into_folder", { name: sanitizeName(at) })}</p>`}
     ${!preview && job.restored.objects > 0 && link}<${ErrorNotice} error=${error} /><//>`;
