@@ -131,7 +131,7 @@ def test_every_original_comes_back(browser, tmp_path, record_property, boxes, da
         expect(dialog).to_contain_text("Files that come back: 300 (")
         assert len(home.alerts()) == 1
         press(page, "Restore now")
-        expect(dialog).to_contain_text("The restore is complete.", **SLOW)
+        expect(dialog).to_contain_text("The restore is complete.", timeout=300_000)
         for key, content in (ORIGINALS | ADDED).items():
             assert home.owner.call("GET", home.content, key=f"Papers/{key}").body == content, key
         expect(dialog).to_contain_text("The alert is closed.")

@@ -108,7 +108,9 @@ def test_a_member_is_offered_what_works_and_led_to_her_folders(browser, node, cl
         log_in(page, node, "zoe")
         page.goto(f"{url}/files")
         open_menu("Album")
-        expect(menu).to_have_text(["Download", "Share", "Move", "Copy", "Delete"])
+        expect(menu).to_have_text(
+            ["Download", "Share", "Go back in time", "Move", "Copy", "Delete"]
+        )
         expect(page.get_by_text("Only someone who can write to the folder above")).to_be_visible()
         picture(page, "member-menu")
         menu.filter(has_text="Copy").click()

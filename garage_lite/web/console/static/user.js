@@ -12,7 +12,6 @@ const may = (right) => ({ member }, key) => !member || member.folders.some((each
 export const mayWrite = (bucket, key) => !isReadOnly() && may("write")(bucket, key);
 export const deletesVersions = (bucket, key) => !isReadOnly() && may("deleteVersions")(bucket, key);
 export const seesVersions = may("versions");
-export const mayGoBack = (bucket, folder) => mayWrite(bucket, folder) && seesVersions(bucket, folder);
 /** Whether the user may write the file, or somewhere in the folder. */
 export const mayWriteBelow = (bucket, key) =>
   mayWrite(bucket, key) || (!isReadOnly() && /(^|\/)$/.test(key) && bucket.member.folders.some((each) => each.write && each.folder.startsWith(key)));

@@ -2,7 +2,7 @@
 import { Dialog } from "../../../parts/dialog.js";
 import { Icon } from "../../../parts/icon.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { isReadOnly, mayGoBack, mayWrite, seesVersions } from "../../../user.js";
+import { isReadOnly, mayWrite, seesVersions } from "../../../user.js";
 import { html } from "../../../view.js";
 import { contentOf } from "./content.js";
 import { baseName, isFolder, parentOf } from "./folder.js";
@@ -29,7 +29,7 @@ export function Actions({ bucket, object: entry, open, archive, close }) {
       }
       ${mayShare && item("share", "share", "share")}
       ${!isFolder(key) && bucket.versioning && seesVersions(bucket, key) && item("history", "history", "versions.history")}
-      ${isFolder(key) && mayGoBack(bucket, key) && item("rewind", "history", "browser.go_back")}
+      ${isFolder(key) && isWritable && seesVersions(bucket, key) && item("rewind", "history", "browser.go_back")}
       ${mayRename && item("rename", "edit", "browser.rename")}
       ${isWritable && item("move", "move", "browser.move")}
       ${mayShare && item("copy", "copy", "browser.copy")}

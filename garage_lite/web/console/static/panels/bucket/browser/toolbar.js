@@ -4,7 +4,7 @@ import { SearchBox } from "../../../parts/list.js";
 import { mediaKind } from "../../../photos/kinds.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
-import { isReadOnly, mayGoBack, mayWrite } from "../../../user.js";
+import { isReadOnly, mayWrite, seesVersions } from "../../../user.js";
 import { html, useRef, useState } from "../../../view.js";
 import { titleOf } from "../name.js";
 import { UploadButtons } from "./adding.js";
@@ -50,6 +50,7 @@ export function useView(files, at) {
 /** `download` is set if the folder can be downloaded as a whole. */
 export function Toolbar({ bucket, at, options, add, open, download, packing }) {
   const [expanded, setExpanded] = useState(false);
+  const mayGoBack = mayWrite(bucket, at) && seesVersions(bucket, at);
   const button = (icon, text, act, disabled) => html`<button class="button" disabled=${disabled}
     onClick=${act}><${Icon} name=${icon} />${t(text)}</button>`;
   return html`<div class="stack files-tools ${expanded ? "" : "collapsed"}">
@@ -60,7 +61,7 @@ export function Toolbar({ bucket, at, options, add, open, download, packing }) {
         ${mayWrite(bucket, at) && button("folder", "files.new_folder", () => open("folder"))}
         ${isGiven(bucket, at) && !isReadOnly() && button("share", "share", () => open("share", { key: at }))}
         ${download && button("down", "files.zip", download, packing)}
-        ${mayGoBack(bucket, at) && button("history", "browser.go_back", () => open("rewind", { key: at }))}
+        ${mayGoBack && button("history", "browser.go_back", () => open("rewind", { key: at }))}
       </div>
     </div>
     <${ViewOptions} ...${options} />

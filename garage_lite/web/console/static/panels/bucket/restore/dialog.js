@@ -6,6 +6,7 @@ import { Check, Dialog, Field, Form, Password, withFields } from "../../../parts
 import { useJobs } from "../../../parts/job.js";
 import { Choice } from "../../../parts/list.js";
 import { ErrorNotice, Notice, QueryResult, Spinner } from "../../../parts/status.js";
+import { loadStyle } from "../../../photos/dom.js";
 import { dateTime, sanitizeName, t } from "../../../texts.js";
 import { user } from "../../../user.js";
 import { html, useEffect, useState } from "../../../view.js";
@@ -20,6 +21,7 @@ import { titleOf } from "../name.js";
 import { RestoreReport } from "./report.js";
 import * as sources from "./sources.js";
 
+const STYLE = new URL("./dialog.css", import.meta.url).href;
 const [AUTOMATIC, VERSIONS] = ["automatic", ""];
 /** Swedish dates have the form "2027-01-31 18:30:00". */
 const localTime = (when) => new Date(when).toLocaleString("sv");
@@ -38,7 +40,11 @@ async function latestJob(bucketId) {
  */
 export function GoBack({ bucketId: id, children, ...props }) {
   const load = () =>
-    Promise.all([read("GetBucketInfo", { id }), user.administrator ? fetchStatus() : null]);
+    Promise.all([
+      read("GetBucketInfo", { id }),
+      user.administrator ? fetchStatus() : null,
+      loadStyle(STYLE),
+    ]);
   const result = useQuery(load, [id]);
   const jobs = useJobs(() => latestJob(id), [id], sources.isRunning);
   const steps = ([bucket, status]) => html`<${QueryResult} result=${jobs}>
