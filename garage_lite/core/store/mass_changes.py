@@ -118,8 +118,9 @@ class MassChanges:
     async def run(self) -> None:
         """Share what is counted. On a full disk, that must not use up the owner's reserve."""
         while await self._changed.wait():
+            await asyncio.sleep(0.2)  # More files usually follow.
             await self.share(60)
-            await asyncio.sleep(300 if self._tables.replica.is_low else 1)
+            await asyncio.sleep(300 if self._tables.replica.is_low else 0.8)
 
     async def share(self, seconds: float = 2) -> None:
         """Wait until all nodes know what this one has counted. `run` repeats a failure."""

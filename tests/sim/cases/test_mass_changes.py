@@ -1,9 +1,11 @@
 """A mass change in a cluster whose nodes stop and return."""
 
 import asyncio
+import random
 
 import pytest
 
+from garage_lite.core.errors import DiskFull
 from tests.mass_changes import alerts, answer, delete, make_home, names, write
 from tests.services.backup.round_trip import simulated
 from tests.sim.harness.cluster import Cluster
@@ -62,3 +64,16 @@ async def test_saving_the_same_files_all_day():
     assert await box.run(alerts) == []
     await box.run(delete, names("a", 30))
     assert await box.run(alerts) == [("a/", 30, 0)]
+
+
+@simulated
+async def test_a_full_disk():
+    (box,) = await started(1)
+    box.files.capacity = box.files.used_bytes() + 100_000
+    with pytest.raises(DiskFull):
+        for name in names("b", 3000):
+            await box.run(write, [name], random.Random(name).randbytes(3000))
+    await box.run(delete, names("a", 30) + names("b", 3000)[: names("b", 3000).index(name) // 4])
+    assert await box.run(alerts)
+    await box.run(answer)
+    assert not await box.run(alerts)

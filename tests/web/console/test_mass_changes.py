@@ -10,8 +10,9 @@ from itertools import count
 import pytest
 
 from tests.e2e.browser import PASSWORD
+from tests.process import NodeProcess
 from tests.requirements import require_programs
-from tests.web.console.dav.client import Dav
+from tests.web.console.dav.client import Dav, Space
 from tests.web.console.visitor import Visitor, boto_for, with_space
 
 FILES = 21
@@ -166,6 +167,31 @@ def test_a_restore_raises_none_but_the_next_accident_does(node, member):
     assert len(home.s3("list_object_versions")["Versions"]) == 3 * FILES and not home.alerts()
     home.play("DELETE Trip", [""])
     assert home.counts() == [("Trip/", FILES, 0)]
+
+
+@pytest.fixture
+def running_node(tmp_path):
+    with NodeProcess(tmp_path).running() as found:
+        yield found
+
+
+@pytest.mark.tier("slow")
+def test_the_backup_command_keeps_a_generation_also_of_a_stopped_node(
+    running_node, tmp_path_factory
+):
+    def back_up():
+        none = "--keep-daily=0", "--keep-weekly=0", "--keep-monthly=0"
+        running_node.cli("backup", "create", folder, "--keep-last=1", *none)
+        return running_node.cli("backup", "list", folder).count(" complete")
+
+    folder = str(tmp_path_factory.mktemp("backup"))
+    with closing(Space(running_node)) as space:
+        space.store(*PATHS)
+        space.dav.ok("DELETE", "Trip")
+    assert [back_up(), back_up()] == [1, 2]
+    running_node.stop()
+    assert back_up() == 2
+    running_node.start()
 
 
 @pytest.mark.tier("applications")

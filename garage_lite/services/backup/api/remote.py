@@ -239,6 +239,7 @@ class _RemoteSource:
     """The command's side; see `BackupSource`."""
 
     claimant: Claimant
+    _knows_holds = False
 
     def __init__(self, client: RpcClient) -> None:
         self._client = client
@@ -287,12 +288,15 @@ class _RemoteSource:
         try:
             self.claimant = replace(self.claimant, ancestry=Ancestry(*await self.call("ancestry")))
             self.claimant = replace(self.claimant, is_repairing=await self.call("repairing"))
-            holds = [Hold(*each) for each in await self.call("holds")]
-            self.claimant = replace(self.claimant, holds=holds)
+            await self._read_holds()
         except BackupFailed as error:  # An older node does not know the request.
             if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
                 raise
         return True
+
+    async def _read_holds(self) -> None:
+        holds = [Hold(*each) for each in await self.call("holds")]
+        self.claimant, self._knows_holds = replace(self.claimant, holds=holds), True
 
     async def reserve(self, address: str) -> None:
         try:
@@ -343,6 +347,8 @@ class _RemoteSource:
 
     async def begin(self, address: str, mount: str | None) -> None:
         await self.call("begin", address, mount)
+        if self._knows_holds:
+            await self._read_holds()
 
     async def rows(self, start: bytes, end: bytes) -> Page:
         return Page(*await self._unpacked("rows", start, end))

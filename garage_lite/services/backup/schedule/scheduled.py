@@ -242,6 +242,7 @@ class Destination:
 
     async def set_retention(self, retention: tuple[int, ...]) -> Root:
         host, location = self._host, self._location
+        await self._node.catalog.ensure_fresh()  # It has the mass changes.
         claimant = await node_claimant(host, self._node)
         with self._explaining_absence():
             root = await set_retention(host, location, claimant, Retention(*retention))

@@ -98,11 +98,9 @@ async def test_a_source_that_is_overwritten_meanwhile_stays(w, monkeypatch, mome
     copy = w.copies.copy_object
 
     async def copy_with_a_writer(request):
-        if moment == "after":
-            await copy(request)
+        result = await copy(request) if moment == "after" else None
         await w.put(b"a", b"new")
-        if moment == "before":
-            await copy(request)
+        return result or await copy(request)
 
     monkeypatch.setattr(w.copies, "copy_object", copy_with_a_writer)
     other = await other_bucket(w)

@@ -103,7 +103,10 @@ def test_ten_files_share_a_sync_and_references_are_sorted(case, monkeypatch):
             kind, to = case if case in ("copy", "delete") else "move", case == "away" and BUCKET
             job = await h.run(kind, "a/", "b/", to=to, replace=case == "replace")
             await cleaned_up(h)
-            assert job.done.files == len(keys) and 0 < len(syncs) <= len(keys) / 10
+            # The count of destroyed files is one record, which is no part of the job.
+            counts = sum(b"mass-changes:" in each[0].key for each in written)
+            assert counts <= (case in ("replace", "delete"))
+            assert job.done.files == len(keys) and 0 < len(syncs) - counts <= len(keys) / 10
             for changes in written:
                 named = [key for key, *_ in changes if rowkeys.table_of(key) == Table.BLOCK_REF]
                 assert named == sorted(named)

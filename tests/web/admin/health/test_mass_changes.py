@@ -1,6 +1,6 @@
 """How a mass change is reported."""
 
-from garage_lite.core.model.lifecycle import bin_document
+from garage_lite.core.model.lifecycle import EMPTIED, bin_document
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.status_page import health_summary
@@ -32,6 +32,15 @@ async def test_one_private_alert_that_is_no_fault(lone):
         assert [each.turn.value for each in await HealthMonitor(context).check()] == ["ended"]
     ((_, text),) = hook.got
     assert "30 files in own/Trip/ were deleted or replaced by laptop" in text
+
+
+async def test_emptying_the_bin_ends_the_promise(lone):
+    bucket = await space(lone)
+    await count_deletions(lone.context, bucket.hex())
+    lone.disk.clock.us += 10**6
+    await lone.context.buckets.configure(bucket, {EMPTIED: lone.context.clock.now_ms()})
+    (trouble,) = (await lone.do("ListClusterTroubles"))["troubles"]
+    assert trouble["detail"]["versions"] == "gone"
 
 
 async def test_the_text_follows_the_versions(lone):
