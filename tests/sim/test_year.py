@@ -7,6 +7,7 @@ import random
 import pytest
 
 from garage_lite.services.backup.repository.pack import Kind
+from tests.mass_changes import alerts, answer
 from tests.objects import get_or_none
 from tests.seeds import SEED_OFFSET
 from tests.sim.harness.loop import run
@@ -168,8 +169,13 @@ async def exceed_quotas(world, days, space):
     for each in offsite:
         assert " is full" in each.schedule.failure.message, each
     anna.refused_bytes += max(0, 16 * PACK_BYTES - (anna.traffic.sent[Kind.DATA] - sent))
+    assert not await anna.home.run(alerts(anna.home.node))
     for key in videos:
         await anna.model.store(key, None)
+    # The videos were over a fifth of her files, so she is asked whether that was intended.
+    ((_, deleted, _),) = await anna.home.run(alerts(anna.home.node))
+    assert deleted >= len(videos)
+    await anna.home.run(answer(anna.home.node))
     await ben.set_quota(space)
     await world.wait_for(lambda: is_current(ben), 8)
 
