@@ -62,7 +62,8 @@ class LifecycleDocument(TypedDict):
 
 
 EMPTIED: Final = "emptied"
-"""The entry of `Bucket.documents` with the time at which the bin was last emptied."""
+"""The entry of `Bucket.documents` with the time up to which old versions have been removed, by
+emptying the bin or by rules that no longer apply."""
 KEPT_DAYS: Final = 30
 """How long a bucket with a bin keeps deleted and replaced files."""
 ABORT_DAYS: Final = 7
@@ -276,6 +277,17 @@ def noncurrent_days(document: LifecycleDocument | None, prefix: bytes) -> int | 
     """Return after how many days every noncurrent version below a prefix is due, if ever."""
     rules = (rule for rule in rules_for(document, prefix) if not _EXCEPTIONS & rule.keys())
     return min(filter(None, (rule.get("noncurrent_days") for rule in rules)), default=None)
+
+
+def shortest_period(document: LifecycleDocument | None, prefix: str = "") -> tuple[int, str] | None:
+    """Return the days and the id of the first rule to remove some old version below a prefix."""
+    periods = [
+        (rule["noncurrent_days"], rule["id"])
+        for rule in (document["rules"] if document else ())
+        if rule["enabled"] and rule.get("noncurrent_days")
+        if prefix.startswith(own := rule.get("prefix", "")) or own.startswith(prefix)
+    ]
+    return min(periods, default=None)
 
 
 def bin_days(document: LifecycleDocument | None, path: bytes, size: int) -> int | None:

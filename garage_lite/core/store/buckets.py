@@ -41,7 +41,7 @@ from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.compatibility import IGNORE_LEADING_SLASH
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.host_names import Claim
-from garage_lite.core.model.lifecycle import bin_document
+from garage_lite.core.model.lifecycle import DAY_MS, EMPTIED, bin_document, shortest_period
 from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
     default_retention,
@@ -546,6 +546,11 @@ class Buckets:
                 if based_on and stored_register(bucket, name) != stored_register(based_on, name):
                     raise OperationAborted
                 changed = with_stored(changed, name, stored, stamp)
+            if "lifecycle" in settings and (period := shortest_period(bucket.lifecycle.value)):
+                removed_ms = self._clock.now_ms() - period[0] * DAY_MS
+                is_news = removed_ms > max(bucket.created_ms, bucket.documents.get(EMPTIED) or 0)
+                if is_news and self.features.may_store(Feature.ACCESS_CONTROL):
+                    changed = with_stored(changed, EMPTIED, removed_ms, stamp)
             if MAX_RETENTION.name in settings:
                 check_default(changed, default_retention(changed))
             return [bucket_update(with_vault_recorded(changed, stamp))]

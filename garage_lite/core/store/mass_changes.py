@@ -19,7 +19,7 @@ from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.limits import SHARED_SETTING_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.counters import Counters
-from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.lifecycle import DAY_MS, shortest_period
 from garage_lite.core.model.mass_changes import PAUSE_MS, Burst, Recent, fitted, mass_changes
 from garage_lite.core.model.rowkeys import counter_row
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -66,17 +66,11 @@ def _hold(change: Burst, bucket: Bucket | None) -> Hold:
         return Hold(
             change.bucket, before_ms, before_ms, not bucket or bool(bucket.versioning.value)
         )
-    ends = [
-        before_ms + rule["noncurrent_days"] * DAY_MS
-        for rule in (bucket.lifecycle.value or {}).get("rules", ())
-        if rule["enabled"] and rule.get("noncurrent_days")
-        if folder.startswith(prefix := rule.get("prefix", "")) or prefix.startswith(folder)
-    ]
-    # Earlier rules are unknown, but none removes a version within a day.
-    removed_ms = max(emptied_ms(bucket), bucket.lifecycle.timestamp_us // 1000 - DAY_MS)
-    if is_emptied := removed_ms > before_ms:
-        ends.append(removed_ms)
-    return Hold(change.bucket, before_ms, min(ends, default=None), is_emptied)
+    period, removed_ms = shortest_period(bucket.lifecycle.value, folder), emptied_ms(bucket)
+    ends = [before_ms + period[0] * DAY_MS] if period else []
+    ends += [removed_ms] * (removed_ms > before_ms)
+    is_unsure = max(removed_ms, bucket.lifecycle.timestamp_us // 1000) > before_ms
+    return Hold(change.bucket, before_ms, min(ends, default=None), is_unsure)
 
 
 class MassChanges:

@@ -24,7 +24,7 @@ from garage_lite.core.model.access.settings import Block, acl_of, blocks
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.former_names import FormerName, digest_of, key_at, name_at
-from garage_lite.core.model.lifecycle import DAY_MS, EMPTIED
+from garage_lite.core.model.lifecycle import DAY_MS, EMPTIED, shortest_period
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
 from garage_lite.core.model.objects import MOVED, RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
 from garage_lite.core.model.policy import PUBLIC_READ
@@ -239,23 +239,15 @@ def check_point(bucket: Bucket, point: RestorePoint, now_ms: int) -> None:
 def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[RestoreWarning]:
     """Return the reasons why versions that were current at that point may be gone."""
     found = []
-    for rule in (bucket.lifecycle.value or {}).get("rules", ()):
-        prefix, days = rule.get("prefix", "").encode(), rule.get("noncurrent_days")
-        overlaps = prefix.startswith(point.prefix) or point.prefix.startswith(prefix)
-        if rule["enabled"] and overlaps and days and point.to_ms + days * DAY_MS <= now_ms:
-            message = (
-                f"The lifecycle rule {rule['id']!r} removes versions {format_count(days, 'day')} "
-                "after they were replaced, so versions from that time may be gone."
-            )
-            found.append(RestoreWarning("lifecycle", message))
-            break
-    # An earlier rule may have kept versions for as little as a day.
-    removed_ms = max(emptied_ms(bucket), bucket.lifecycle.timestamp_us // 1000 - DAY_MS)
-    if removed_ms > point.to_ms and not found:
+    days, rule = shortest_period(bucket.lifecycle.value, point.prefix.decode()) or (0, "")
+    if days and point.to_ms + days * DAY_MS <= now_ms:
         message = (
-            "The bin was emptied or the lifecycle rules were changed after that time, so versions"
-            " from that time may be gone."
+            f"The lifecycle rule {rule!r} removes versions {format_count(days, 'day')} "
+            "after they were replaced, so versions from that time may be gone."
         )
+        found.append(RestoreWarning("lifecycle", message))
+    elif emptied_ms(bucket) > point.to_ms:
+        message = "Emptying the bin or an earlier rule may have removed versions from that time."
         found.append(RestoreWarning("removed", message))
     if _versioning_set_us(bucket) // 1000 > point.to_ms:
         message = (
@@ -267,7 +259,7 @@ def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[Resto
 
 
 def emptied_ms(bucket: Bucket) -> int:
-    """Return when the bin or the old versions were last emptied, or 0."""
+    """See EMPTIED."""
     return bucket.documents.get(EMPTIED) or 0
 
 

@@ -7,8 +7,7 @@ import pytest
 
 from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.lifecycle import DAY_MS, bin_document
-from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
+from garage_lite.core.store.restore_plan import RestorePoint
 from garage_lite.core.workers.bucket_restore import RestoreJob
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.files import restore as file_restore
@@ -146,19 +145,6 @@ async def test_a_preview_does_not_wait_for_an_unplugged_disk():
         job = await start(running, to_ms, preview=True)
         await job.job.wait()
         assert [each.code for each in job.report.warnings] == ["unreachable"], job.report.error
-
-
-@simulated
-async def test_a_longer_period_does_not_claim_what_a_shorter_one_has_removed():
-    async with SimHost().running() as running:
-        now_ms = await play(running, "V T")
-        await running.node.buckets.configure(
-            (await running.bucket()).id, {"lifecycle": bin_document(90)}
-        )
-        found = warnings_for(
-            await running.bucket(), RestorePoint(b"", now_ms - 45 * DAY_MS), now_ms
-        )
-        assert found[0].code == "removed"
 
 
 class Counted(Box):

@@ -11,7 +11,7 @@ import pytest
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PUBLIC_ACCESS_BLOCK, Block
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.lifecycle import DAY_MS, bin_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.store import copy
 from garage_lite.core.store.keyring.service import Keyring
@@ -288,3 +288,13 @@ async def test_without_space_copies_come_first_and_the_advice_can_help(bucket, m
     assert (await bucket.state())[b"z"][0] == b"good"
     assert job["error"].startswith("The copies are done")
     assert ("purge-writes" in job["error"]) == (mode is LockMode.GOVERNANCE)
+
+
+async def test_a_longer_period_keeps_only_what_the_shorter_one_has_left(bucket):
+    configure = bucket.lone.context.buckets.configure
+    await configure(bucket.id, {"lifecycle": bin_document(30)})
+    expired, kept = bucket.moment(25 * 86_400_000), bucket.moment(20 * 86_400_000)
+    await configure(bucket.id, {"lifecycle": bin_document(90)})
+    bucket.moment(20 * 86_400_000)
+    for to, codes in ((expired, ["removed"]), (kept, [])):
+        assert [each["code"] for each in (await bucket.restore(to, False))["warnings"]] == codes

@@ -13,6 +13,7 @@ from tests.e2e.browser import PASSWORD
 from tests.process import NodeProcess
 from tests.requirements import require_programs
 from tests.web.console.dav.client import Dav, Space
+from tests.web.console.visitor import PASSWORD as OWN_PASSWORD
 from tests.web.console.visitor import Visitor, boto_for, with_space
 
 FILES = 21
@@ -208,3 +209,17 @@ def test_restic_prunes_in_a_members_space(node, member, tmp_path):
         (tmp_path / "file").write_bytes(os.urandom(1000))
         subprocess.run(["restic", "--no-cache", *words.split()], env=env, cwd=tmp_path, check=True)
     assert len(home.s3("list_object_versions")["DeleteMarkers"]) > 30 and not home.alerts()
+
+
+def test_any_key_counts_in_a_shared_bucket_whose_bin_only_an_owner_can_then_empty(node, member):
+    with closing(Space(node)) as space:
+        grant = {"name": "ana", "bucketId": space.id}
+        node.asked("AllowBucketAccount", grant | {"access": "write"})
+        space.store(*PATHS)
+        space.s3("delete_objects", Delete={"Objects": [{"Key": each} for each in PATHS]})
+        assert space.id not in str(member.ask("GET", "/api/mass-changes"))
+        empty = "POST", f"/api/objects/{space.id}/bin/empty", {"password": OWN_PASSWORD}
+        assert b"Many files" in member.call(*empty).body and space.history(PATHS[0])
+        node.asked("AllowBucketAccount", grant | {"access": "owner"})
+        assert space.id in str(member.ask("GET", "/api/mass-changes"))
+        assert member.ask(*empty)["versions"] == FILES

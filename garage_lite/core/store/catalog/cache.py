@@ -49,6 +49,8 @@ class CatalogCache:
         self._accounts: dict[str, Account] = {}
         self._identities: dict[str, Identity] = {}
         """By the id of a key or an account. Emptied when any key or account changes."""
+        self.granted: set[BucketId] = set()
+        """The buckets in which an account has had a grant since the node started."""
         self._cluster_settings: dict[str, Setting] = {}
         self._local_names: dict[str, set[str]] = {}
         """Maps a name to the ids of the keys that have, or had, it as a local alias."""
@@ -120,6 +122,8 @@ class CatalogCache:
         elif table == Table.ACCOUNT:
             self._identities.clear()
             self._refresh_account(_text(suffix), value)
+            if account := self._accounts.get(_text(suffix)):
+                self.granted.update(each.bucket for each in account.grants())
         elif table == Table.TOKEN:
             self._refresh_token(_text(suffix), value)
         elif table == Table.SETTING:

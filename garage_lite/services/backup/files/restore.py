@@ -329,7 +329,8 @@ class FileRestoreJob(BucketJob):
         """Return the current version, and add the blocks that it lacks to those to repair."""
         if (current := await self._current(key)) is None:
             return None
-        storage, verify = self._services.objects.storage, self.request.overwrite
+        storage, request = self._services.objects.storage, self.request
+        verify = request.overwrite or (request.is_one_key and request.takes_changed)
         try:
             async for blocks in absent_blocks(storage, self.bucket, current, verify=verify):
                 self._damaged.add(key)

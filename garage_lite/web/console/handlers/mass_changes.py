@@ -6,20 +6,10 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.ids import BucketId
-from garage_lite.core.model.accounts import CREATOR, Level
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-
-
-def _may_answer(ctx: RequestContext, bucket: str) -> bool:
-    """A member has no owner's rights in a private space, so there writing is enough."""
-    bucket_id = BucketId(bytes.fromhex(bucket))
-    level = ctx.account.level(bucket_id) if ctx.account else None
-    found = next((each for each in ctx.node.admin.catalog.buckets() if each.id == bucket_id), None)
-    needed = Level.EDIT if found and found.documents.get(CREATOR) == ctx.account_id else Level.OWNER
-    return not ctx.is_member or (level is not None and level.includes(needed))
+from garage_lite.web.console.state.rights import manages
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:
@@ -40,7 +30,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
             "device": None if change.by.startswith("/") else change.by_name or None,
         }
         for change, hold in (await admin.storage.mass_changes.latest()).items()
-        if _may_answer(ctx, change.bucket)
+        if manages(ctx, change.bucket)
     ]
     return as_json(found)
 
@@ -50,7 +40,7 @@ async def answer(ctx: RequestContext) -> web.StreamResponse:
     changes, wanted = ctx.node.admin.storage.mass_changes, (await ctx.json()).get("id")
     for change in await changes.latest():
         if change.id == wanted:
-            if not _may_answer(ctx, change.bucket):
+            if not manages(ctx, change.bucket):
                 raise not_yours()
             ctx.audited["folder"] = f"{change.bucket_name}/{change.folder}"
             await changes.answer(change.id)

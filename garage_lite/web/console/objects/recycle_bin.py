@@ -6,12 +6,14 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.lifecycle import bin_days
 from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion, Row
+from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.versioning import (
     empty_some,
     emptying_start,
@@ -27,6 +29,7 @@ from garage_lite.web.console.objects.request import (
     requested_files,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
+from garage_lite.web.console.state.rights import manages
 
 
 def parse_position(text: str | None) -> DeletedPosition:
@@ -81,6 +84,11 @@ async def empty(ctx: RequestContext) -> web.StreamResponse:
         raise not_yours()
     await require_password(ctx, str(fields.get("password", "")))
     admin, is_all = ctx.node.admin, bool(fields.get("history"))
+    alerts = (each.bucket for each in admin.storage.mass_changes.open())
+    if bucket.id.hex() in alerts and not manages(ctx, bucket.id.hex()):
+        raise AccessDenied(
+            coded("bin.alert", "Many files here were changed. Ask the administrator.")
+        )
     after = str(fields.get("after") or emptying_start(admin))
     done = await empty_some(admin, bucket, after, "history" if is_all else "bin")
     return as_json({**done, "start": after})

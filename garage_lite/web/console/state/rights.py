@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from garage_lite.core.model.accounts import CREATOR
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.accounts import CREATOR, Level
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights, may_create_bucket, not_yours
@@ -40,6 +41,15 @@ async def start_folder(ctx: RequestContext) -> dict[str, str] | None:
         return None
     folders = rights_of(ctx, buckets[0]).folders() if ctx.is_member else [""]
     return {"id": buckets[0].id.hex(), "folder": folders[0]} if len(folders) == 1 else None
+
+
+def manages(ctx: RequestContext, bucket: str) -> bool:
+    """Return whether the user is an administrator, or owns this bucket or private space."""
+    bucket_id = BucketId(bytes.fromhex(bucket))
+    level = ctx.account.level(bucket_id) if ctx.account else None
+    found = next((each for each in ctx.node.admin.catalog.buckets() if each.id == bucket_id), None)
+    needed = Level.EDIT if found and found.documents.get(CREATOR) == ctx.account_id else Level.OWNER
+    return not ctx.is_member or (level is not None and level.includes(needed))
 
 
 def require_own_key(ctx: RequestContext, key_id: str) -> None:
