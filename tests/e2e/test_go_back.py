@@ -90,7 +90,9 @@ def test_a_complete_restore_answers_the_alert(page, node):
     assert key in [each["id"] for each in node.asked("ListKeys")]
 
 
-@pytest.mark.parametrize("more", [{"deleted": 1}, {"lastAt": "2999-01-01T00:00:00Z"}])
+@pytest.mark.parametrize(
+    "more", [{"deleted": 1}, {"others": 4}, {"lastAt": "2999-01-01T00:00:00Z"}]
+)
 def test_a_restore_that_may_miss_files_leaves_the_answer_to_the_user(page, node, more):
     accident = Accident(page, node)
     accident.undo(**more)
@@ -103,12 +105,37 @@ def test_a_restore_that_may_miss_files_leaves_the_answer_to_the_user(page, node,
     see(page, "The alert is closed.")
 
 
+@pytest.mark.parametrize("has_backup", [False, True])
+def test_the_files_of_a_renamed_folder_are_found(page, node, tmp_path, has_backup):
+    accident = Accident(page, node, has_backup and tmp_path / "usb")
+    items = {"items": [{"from": "docs/", "to": "locked/"}]}
+    accident.owner.ask("POST", f"/api/objects/{accident.id}/move", items)
+    accident.undo()
+    see(page, "another folder")
+    shoot(page, "moved")
+    press(page, "Look in all folders")
+    see(page, "Source: The bin", "locked/a")
+    confirm(page, "Restore now")
+    see(page, "The alert is closed.")
+    assert accident.is_back("locked/a")
+
+
+def test_a_time_after_the_damage_gets_a_warning(page, node):
+    accident = Accident(page, node)
+    accident.undo()
+    page.wait_for_timeout(1100)
+    page.get_by_label("Date and time").fill(now()[:19].removesuffix(":00"))
+    press(page, "Preview")
+    see(page, "damaged content comes back too")
+
+
 def test_an_emptied_bin_leads_to_the_backup_and_its_disk(page, node, tmp_path):
     accident = Accident(page, node, tmp_path / "usb")
     accident.empty_bin()
     (tmp_path / "usb").rename(tmp_path / "away")
     accident.undo()
-    see(page, "usb) is not connected", "The alert is still open.")
+    see(page, "usb) is not connected")
+    expect(page.get_by_role("button", name="Close the alert")).to_have_count(0)
     shoot(page, "disk")
     (tmp_path / "away").rename(tmp_path / "usb")
     press(page, "Preview")

@@ -255,7 +255,7 @@ async def _open_backup(
         RestorePoint(b"", at_ms, originals=True),
     )
     source = await stack.enter_async_context(past_source(read, around, point))
-    source.bucket.warnings += source.shortfall
+    source.bucket.warnings += source.doubts.values()
     return source
 
 

@@ -81,13 +81,15 @@ class Recent(OrderedDict[int, int]):
 
 
 def mass_changes(bursts: Iterable[Burst]) -> dict[Burst, list[str]]:
-    """Return the total of each mass change, with the ids of its bursts."""
+    """Return the total of each mass change, with the ids of its bursts. Only its `distinct`
+    includes the edits around it."""
     found = {}
     for _, group in groupby(sorted(bursts), lambda each: each.subject):
         own = list(group)
         for runs in _unusual_periods(_without_short_pauses(own)):
             ids = [each.id for each in own if runs[0].first_ms <= each.first_ms <= runs[-1].last_ms]
-            found[reduce(Burst.joined, _without_edits(runs))._replace(id=min(ids))] = ids
+            main = reduce(Burst.joined, _without_edits(runs))
+            found[main._replace(id=min(ids), distinct=_count(runs))] = ids
     return found
 
 

@@ -31,6 +31,7 @@ def test_a_slow_change_counts_from_its_first_file():
 def test_edits_and_other_people_do_not_widen_it():
     edits = burst(5, 6, "x/"), burst(8.9, 3, "y/", by="other"), burst(12, 2, "z/")
     assert found(*edits, burst(9, 15, "a/bc/"), burst(10, 300)) == [(9, 315, "a/")]
+    assert [each.distinct for each in mass_changes([*edits, burst(9, 39)])] == [6 + 39 + 2]
 
 
 def test_daily_edits_do_not_join_two_accidents():

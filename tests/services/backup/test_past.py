@@ -64,34 +64,34 @@ async def files(running):
 
 
 @pytest.mark.parametrize(
-    ("steps", "expected", "reaches"),
+    ("steps", "expected", "warning"),
     [
-        ("V a=1 b=2 T a=x -b c=3 B !a !b", "a=1 b=2 c=3", True),
-        ("V a=1 b=2 B a=3 -b T -a B", "a=3", True),
+        ("V a=1 b=2 T a=x -b c=3 B !a !b", "a=1 b=2 c=3", ""),
+        ("V a=1 b=2 B a=3 -b T -a B", "a=3", ""),
         *(
             pytest.param(*each, marks=medium)
             for each in [
-                ("V a=1 B T -a !a B", "a=1", True),
-                ("V a=1 B a>b T -b B", "b=1", True),
-                ("V a=1 B T a>b B", "b=1", True),
-                ("V a=1 B T a>b b=x B", "a=1 b=x", True),
-                ("V a=1 b=2 B T a>b B", "a=1 b=2", True),
-                ("V a=1 b=2 c=3 B a=4 -b T -c", "a=4 c=3", False),
-                ("a=1 B b=2 T a=x B -b V", "a=1 b=2", False),
-                ("a=1 b=2 B T a>b B V", "a=1 b=2", False),
-                ("a=1 T a=x V B", "a=x", False),
+                ("V a=1 B T -a !a B", "a=1", "moved"),
+                ("V a=1 B a>b T -b B", "b=1", ""),
+                ("V a=1 B T a>b B", "b=1", ""),
+                ("V a=1 B T a>b b=x B", "a=1 b=x", ""),
+                ("V a=1 b=2 B T a>b B", "a=1 b=2", "moved"),
+                ("V a=1 b=2 c=3 B a=4 -b T -c", "a=4 c=3", "history"),
+                ("a=1 B b=2 T a=x B -b V", "a=1 b=2", "history"),
+                ("a=1 b=2 B T a>b B V", "a=1 b=2", "history"),
+                ("a=1 T a=x V B", "a=x", "history"),
             ]
         ),
     ],
 )
 @simulated
-async def test_both_generations_count(steps, expected, reaches):
+async def test_both_generations_count(steps, expected, warning):
     async with SimHost().running() as running:
         job = await start(running, await play(running, steps))
         await job.job.wait()
         assert (job.report.state, job.report.failed) == (JobState.FINISHED, 0), job.report.error
         assert await files(running) == expected
-        assert [each.code for each in job.report.warnings] == ([] if reaches else ["history"])
+        assert [each.code for each in job.report.warnings] == warning.split()
 
 
 @medium

@@ -104,7 +104,7 @@ async def list_past(
     )
     point = RestorePoint(prefix, at_ms, originals=True)
     async with past_source(read, generations_around(repository.root, at_ms, name), point) as source:
-        warnings = [*source.shortfall, *source.bucket.warnings]
+        warnings = [*source.doubts.values(), *source.bucket.warnings]
         page = Page(source.bucket.id, damage=source.lost_objects, warnings=warnings)
         await _fill(page, source.first_row, prefix, start)
     return page

@@ -49,6 +49,7 @@ _TABLES: Final = (
     "CREATE TABLE chosen (key PRIMARY KEY, rank, row UNIQUE, value) WITHOUT ROWID",
     "CREATE TABLE renamed (digest, date, PRIMARY KEY (digest, date)) WITHOUT ROWID",
 )
+_ANY_OF_RANK: Final = "SELECT 1 FROM chosen WHERE rank = ? LIMIT 1"
 _CHOOSE: Final = """INSERT OR REPLACE INTO chosen SELECT :key, :rank, :row, :value
     WHERE NOT EXISTS (SELECT 1 FROM chosen WHERE key = :key AND rank >= :rank)
     AND NOT EXISTS (SELECT 1 FROM renamed WHERE digest = :digest AND date = :date)"""
@@ -76,8 +77,8 @@ class PastSource:
         damage = [text for each in sources for text in each.bucket.damage]
         self.bucket = BucketFacts(facts.id, facts.settings, None, facts.warnings, damage)
         self.lost_objects = [text for each in sources for text in each.lost_objects]
-        self.shortfall: list[str] = []
-        """A warning, if the history does not reach back to the time."""
+        self.doubts: dict[str, str] = {}
+        """Warnings by code, if the later generation's history does not decide every file."""
 
     def note_damage(self, text: str) -> None:
         if len(self.lost_objects) < FAILURES_MAX:
@@ -192,8 +193,13 @@ async def past_source(
         for number, made_ms in enumerate(opened):
             await source.add(number, point, made_ms > point.to_ms)
         if not _reaches(source.bucket.settings, point, max(opened)):
-            source.shortfall.append(
+            source.doubts["history"] = (
                 "The backup's history does not reach that time, so files may be missing or older."
                 f" The nearest generations are from: {', '.join(map(format_utc, sorted(opened)))}."
+            )
+        elif max(opened) > point.to_ms and await scratch.query(_ANY_OF_RANK, _EARLIER):
+            source.doubts["moved"] = (
+                "Some files have been moved elsewhere or deleted permanently. They come from the"
+                " previous generation, and may be older."
             )
         yield source

@@ -228,7 +228,8 @@ class FileRestoreJob(BucketJob):
         request = self.request
         try:
             async with self._open_backup() as repository, self._source(repository) as source:
-                self._warn("history", source.shortfall if isinstance(source, PastSource) else ())
+                for code, text in source.doubts.items() if isinstance(source, PastSource) else ():
+                    self._warn(code, [text])
                 self._warn("damaged", source.lost_objects)
                 self._warn("incomplete", [*source.bucket.damage, *source.bucket.warnings])
                 await self._restore_all(source)

@@ -25,6 +25,7 @@ async def show(ctx: RequestContext) -> web.StreamResponse:
             "lastAt": format_date(change.last_ms),
             "deleted": change.deleted,
             "replaced": change.replaced,
+            "others": max(change.distinct - change.deleted - change.replaced, 0),
             "until": hold.until_ms and format_date(hold.until_ms),
             "accessKeyId": change.by if admin.catalog.key(change.by) else None,
             "device": None if change.by.startswith("/") else change.by_name or None,

@@ -38,14 +38,22 @@ const Answer = ({
   submit=${() => answer(alert)} ...${form}><p>${describe(alert)}</p><p>${t("mass.gives_up")}</p><//>`;
 
 function Undo({ alert, reload, close }) {
-  const { accessKeyId, bucketId, folder: prefix, before } = alert;
+  const { accessKeyId, bucketId, before } = alert;
+  const [prefix, setPrefix] = useState(alert.folder);
   const [isDecided, decide] = useState(!accessKeyId);
   const keys = useQuery((signal) => readAll("ListKeysInfo", signal), []);
   const isOutOfReach = accessKeyId && keys.data?.every((key) => key.accessKeyId !== accessKeyId);
   const name = sanitizeName(alert.device ?? accessKeyId ?? "");
   const outcome = (job) => html`<${Outcome} key=${job?.id} ...${{ alert, job, reload }} />`;
+  const widen = html`<button class="button small" onClick=${() => setPrefix("")}>${t("mass.widen")}</button>`;
+  const check = ({ to, restored, warnings }) => {
+    if (Date.parse(to) > Date.parse(before))
+      return html`<${Notice} kind="bad">${t("mass.too_late")}<//>`;
+    const mayLack = restored.objects < alert.deleted + alert.replaced || warnings.length > 0;
+    return prefix && mayLack && html`<${Notice} kind="warn" action=${widen}>${t("mass.moved")}<//>`;
+  };
   if (isDecided || isOutOfReach)
-    return html`<${GoBack} scope=${{ prefix }} time=${before} ...${{ bucketId, outcome, close }}>
+    return html`<${GoBack} key=${prefix} scope=${{ prefix }} time=${before} ...${{ bucketId, outcome, check, close }}>
       ${isOutOfReach && !user.administrator && html`<${Notice} kind="warn">${t("mass.ask", { name })}<//>`}<//>`;
   const disconnect = () => request("/api/devices/lost", { body: { accessKeyId } });
   return html`<${Dialog} title=${t("mass.disconnect_first", { name })} close=${close}>
@@ -57,7 +65,7 @@ function Undo({ alert, reload, close }) {
 /** An answer releases the backups' kept generation, so any doubt leaves it to the user. */
 const undoes = (job, alert) =>
   job?.state === "finished" &&
-  !(job.failed || job.warnings.length) &&
+  !(job.failed || job.warnings.length || alert.others) &&
   job.restored.objects >= alert.deleted + alert.replaced &&
   alert.folder.startsWith(job.prefix) &&
   Date.parse(job.to) === Date.parse(alert.before) &&
@@ -72,7 +80,8 @@ function Outcome({ alert, job, reload }) {
   }, []);
   const button = html`<${Answer} alert=${result.data} label=${t("mass.close")} reload=${result.reload} />`;
   return html`<${QueryResult} result=${result}>${(open) => html`
-    <${Notice} kind=${open ? "" : "good"} action=${open && button}>${t(open ? "mass.open" : "mass.closed")}<//>`}<//>`;
+    <${Notice} kind=${open ? "" : "good"} action=${open && button}>${t(open ? "mass.open" : "mass.closed")}
+      ${" "}${open?.others > 0 && t("mass.others", { n: open.others })}<//>`}<//>`;
 }
 
 /** The warning in a form that removes old versions from these buckets. */

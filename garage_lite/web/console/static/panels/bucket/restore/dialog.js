@@ -19,7 +19,16 @@ import {
 import { zoneHint } from "../bucket-job.js";
 import { titleOf } from "../name.js";
 import { RestoreReport } from "./report.js";
-import * as sources from "./sources.js";
+import {
+  backupsOf,
+  hasWarning,
+  isRunning,
+  isUsable,
+  listJobs,
+  previewAll,
+  reaches,
+  start,
+} from "./sources.js";
 
 const STYLE = new URL("./dialog.css", import.meta.url).href;
 const [AUTOMATIC, VERSIONS] = ["automatic", ""];
@@ -28,15 +37,16 @@ const localTime = (when) => new Date(when).toLocaleString("sv");
 const warn = (text) => html`<${Notice} kind="warn">${text}<//>`;
 
 async function latestJob(bucketId) {
-  const ofBackups = user.administrator ? await sources.listJobs(bucketId, true) : [];
-  const jobs = [...ofBackups, ...(await sources.listJobs(bucketId))].filter((job) => !job.preview);
+  const ofBackups = user.administrator ? await listJobs(bucketId, true) : [];
+  const jobs = [...ofBackups, ...(await listJobs(bucketId))].filter((job) => !job.preview);
   jobs.sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt));
-  return jobs.find(sources.isRunning) ?? jobs[0] ?? null;
+  return jobs.find(isRunning) ?? jobs[0] ?? null;
 }
 
 /**
  * `scope` is {prefix} or {key}. The others are optional: `time` is filled in, `backup` is the
  * {destination, bucket} to read, and `outcome(job)` renders what follows a job or an empty preview.
+ * `check(job)` renders advice about a job or a preview that has ended.
  */
 export function GoBack({ bucketId: id, children, ...props }) {
   const load = () =>
@@ -46,19 +56,19 @@ export function GoBack({ bucketId: id, children, ...props }) {
       loadStyle(STYLE),
     ]);
   const result = useQuery(load, [id]);
-  const jobs = useJobs(() => latestJob(id), [id], sources.isRunning);
+  const jobs = useJobs(() => latestJob(id), [id], isRunning);
   const steps = ([bucket, status]) => html`<${QueryResult} result=${jobs}>
     ${(job) => html`<${Steps} ...${{ ...props, bucket, status, job }} reload=${jobs.reload} />`}<//>`;
   return html`<${Dialog} title=${t("rewind.title")} close=${props.close} wide>
-    ${children}<${QueryResult} result=${result}>${steps}<//>
-    ${result.error?.status === 404 && warn(t("rewind.no_bucket"))}
+    ${children}
+    ${result.error?.status === 404 ? warn(t("rewind.no_bucket")) : html`<${QueryResult} result=${result}>${steps}<//>`}
     <div class="actions"><button class="button" onClick=${props.close}>${t("close")}</button></div><//>`;
 }
 
-function Steps({ bucket, status, job, reload, scope, time, backup, outcome, close }) {
+function Steps({ bucket, status, job, reload, scope, time, backup, outcome, check, close }) {
   const [path, running, destinations] = [
     scope.key ?? scope.prefix,
-    sources.isRunning(job),
+    isRunning(job),
     status?.destinations ?? [],
   ];
   const isLastJob = job?.prefix === path && Date.parse(job.to) === Date.parse(time);
@@ -79,9 +89,7 @@ function Steps({ bucket, status, job, reload, scope, time, backup, outcome, clos
   const [from, hasVersions] = [backup?.bucket ?? bucket.id, bucket.versioning === "Enabled"];
   const own = hasVersions && from === bucket.id && !scope.key ? [VERSIONS] : [];
   const used =
-    chosen.source === AUTOMATIC
-      ? [...own, ...sources.backupsOf(from, destinations)]
-      : [chosen.source];
+    chosen.source === AUTOMATIC ? [...own, ...backupsOf(from, destinations)] : [chosen.source];
   const requestTo = (destination) => {
     const request = { bucketId: bucket.id, ...scope, to: new Date(chosen.time).toISOString() };
     if (!destination) return { ...request, originals: true, keepNew: !chosen.removes };
@@ -89,7 +97,8 @@ function Steps({ bucket, status, job, reload, scope, time, backup, outcome, clos
     const mode = hasVersions ? { keepReplaced: true } : { newFolder: t("rewind.folder", { when }) };
     return { ...request, ...mode, destination, bucket: from, history: true };
   };
-  const report = (shown) => html`<${RestoreReport} job=${shown} ...${{ sourceName, close }} />`;
+  const report = (shown) => html`<${RestoreReport} job=${shown} ...${{ sourceName, close }} />
+    ${!isRunning(shown) && check?.(shown)}`;
   if (running) return html`<div class="stack">${report(job)}</div>`;
   const choice = html`<${Choice} label=${t("rewind.source")} name="source" value=${chosen.source}
     before=${[{ value: AUTOMATIC, text: t("rewind.automatic") }]} setValue=${(source) => edit({ source })}
@@ -110,33 +119,35 @@ function Steps({ bucket, status, job, reload, scope, time, backup, outcome, clos
 function Preview({ used, requestTo, destinations, sourceName, report, outcome, removes, started }) {
   const [running, show] = useState(null);
   const { data: tried, error } = useQuery(
-    (signal) => sources.previewAll(used.map(requestTo), signal, show),
+    (signal) => previewAll(used.map(requestTo), signal, show),
     [],
   );
   if (error) return html`<${ErrorNotice} error=${error} />`;
   if (!tried) return running ? report(running) : html`<${Spinner} />`;
-  const best = tried.find(sources.isUsable);
+  const best = tried.find(isUsable);
   const advice = (job) => {
     const name = sourceName(job.destination);
     const { kind, rotation, lastGood } =
       destinations.find((each) => each.destination === job.destination) ?? {};
     // The name of a disk is known only while it is connected.
     const last = lastGood && t("backup.last_good", { when: dateTime(lastGood.madeAt) });
-    if (kind === "folder" && sources.hasWarning(job, "unreachable"))
+    if (kind === "folder" && hasWarning(job, "unreachable"))
       return warn([t(rotation ? "rewind.connect_rotated" : "rewind.connect", { name }), " ", last]);
-    if (!sources.isUsable(job))
+    if (!isUsable(job))
       return warn(t("rewind.unusable", { name, why: job.error ?? t("rewind.canceled") }));
     return rotation && warn(t("rewind.other_disk", { name }));
   };
   const elsewhere = user.administrator
     ? user.inCluster && html`<${OtherBoxes} />`
     : warn(t("rewind.ask"));
-  const submit = ({ password }) => sources.start(best.request, password).then(started);
+  const submit = ({ password }) => start(best.request, password).then(started);
   const form = html`<${Form} action=${t("rewind.confirm")} danger=${best?.deleted?.objects} submit=${submit}>
+    ${best?.destination && best.prefix && html`<p class="soft">${t("rewind.moved_out")}</p>`}
     ${removes && best?.destination && warn(t("rewind.removes_nothing"))}<${Password} autofocus=${false} /><//>`;
-  const nothing = html`${best && html`<p>${t("rewind.nothing")}</p>`}${outcome?.()}`;
+  const nothing =
+    tried.every(isUsable) && html`${best && html`<p>${t("rewind.nothing")}</p>`}${outcome?.()}`;
   return html`${!used.length && warn(t(user.administrator ? "rewind.no_source" : "rewind.off"))}
-    ${!tried.some(sources.reaches) && [...tried.map(advice), elsewhere]}
+    ${!tried.some(reaches) && [...tried.map(advice), elsewhere]}
     ${best && report(best)}${best?.restored.objects || best?.deleted?.objects ? form : nothing}`;
 }
 
