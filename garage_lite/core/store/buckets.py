@@ -548,9 +548,10 @@ class Buckets:
                 changed = with_stored(changed, name, stored, stamp)
             if "lifecycle" in settings and (period := shortest_period(bucket.lifecycle.value)):
                 removed_ms = self._clock.now_ms() - period[0] * DAY_MS
-                is_news = removed_ms > max(bucket.created_ms, bucket.documents.get(EMPTIED) or 0)
-                if is_news and self.features.may_store(Feature.ACCESS_CONTROL):
-                    changed = with_stored(changed, EMPTIED, removed_ms, stamp)
+                if removed_ms > max(bucket.created_ms, bucket.documents.get(EMPTIED) or 0):
+                    with suppress(NotAllowedHere):  # The first release can't read documents.
+                        self.require_features(EMPTIED, removed_ms)
+                        changed = with_stored(changed, EMPTIED, removed_ms, stamp)
             if MAX_RETENTION.name in settings:
                 check_default(changed, default_retention(changed))
             return [bucket_update(with_vault_recorded(changed, stamp))]

@@ -50,6 +50,7 @@ async def test_node_info(lone: Lone) -> None:
         "connectionParameters": {"region": "garage"},
         "isUp": True,
         "draining": False,
+        "hasBackups": False,
         "addr": "192.0.2.7:3901",
         "metadataPartition": {"available": 7 * GB, "total": 10 * GB},
     }
