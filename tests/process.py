@@ -115,6 +115,8 @@ class NodeProcess:
         )
         self.config.chmod(0o600)
         self.process: subprocess.Popen[bytes] | None = None
+        self.environment: dict[str, str] = {}
+        """Variables that only this node gets."""
 
     def __enter__(self) -> Self:
         return self
@@ -157,7 +159,7 @@ class NodeProcess:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                env=os.environ | NODE_ENVIRONMENT,
+                env=os.environ | NODE_ENVIRONMENT | self.environment,
             )
 
     def start(self) -> None:

@@ -3,7 +3,8 @@
     python -m tests.bench.browsing DIRECTORY
 
 `DIRECTORY` is a node that `tests.bench.household` has generated, and the benchmark runs on a copy
-of it. Figures are CPU time of the node.
+of it. Figures are CPU time of the node. With the generator's `--no-index`, they include the build
+of the file index.
 """
 
 from __future__ import annotations
@@ -52,6 +53,16 @@ def sstable_bytes(node: Household) -> int:
     return sum(each.stat().st_size for each in node.directory.rglob("segment-*"))
 
 
+def build_index(node: Household, console: Console) -> None:
+    size, before = sstable_bytes(node), node.cpu_seconds()
+    console.get(f"/api/objects/{node.bucket_id}/sorted", folder="")
+    # A node that waits for its disk uses no CPU time either.
+    until(lambda: is_idle(node, "File index builder"), 3600, pause=2)
+    wait_until_idle(node)
+    grown = (sstable_bytes(node) - size) / 1e6
+    print(f"index of {BUCKET}: {node.cpu_seconds() - before:.1f} CPU-s, {grown:.1f} MB")
+
+
 def screens(node: Household, console: Console) -> None:
     base = f"/api/objects/{node.bucket_id}"
 
@@ -85,13 +96,8 @@ def main() -> None:
     with running_copy(options.directory, options.first_port) as node:
         console = node.console()
         wait_until_idle(node)
-        size, before = sstable_bytes(node), node.cpu_seconds()
-        console.get(f"/api/objects/{node.bucket_id}/sorted", folder="")
-        # A node that waits for its disk uses no CPU time either.
-        until(lambda: is_idle(node, "File index builder"), 3600, pause=2)
-        wait_until_idle(node)
-        grown = (sstable_bytes(node) - size) / 1e6
-        print(f"index of {BUCKET}: {node.cpu_seconds() - before:.1f} CPU-s, {grown:.1f} MB")
+        if not node.has_index:
+            build_index(node, console)
         screens(node, console)
 
 
