@@ -347,11 +347,11 @@ def generate(
 
 
 def copy_node(source: Path, target: Path) -> None:
-    """Copy a stopped node. SSTables never change, so they are linked within a file system."""
+    """Copy a stopped node. SSTables and a backup's packs never change, so they may be linked."""
 
     def copy(old: str, new: str) -> None:
-        is_sstable = Path(old).name.startswith(("segment-", "parity-"))
-        if is_sstable and source.stat().st_dev == target.stat().st_dev:
+        is_final = re.fullmatch(r"(segment|parity)-\w+|[0-9a-f]{64}", Path(old).name)
+        if is_final and source.stat().st_dev == target.stat().st_dev:
             os.link(old, new)
         else:
             shutil.copy2(old, new)
