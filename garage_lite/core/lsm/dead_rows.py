@@ -21,6 +21,8 @@ ROW_COST_BYTES: Final = 256
 """The size that a row's own cost is equivalent to. Scans pay for each dead row, however small."""
 _BUSY_FACTOR: Final = 64
 """How many times more dead bytes a busy store needs. Its flushes lead to merges anyway."""
+_SMALL_ROWS_MAX: Final = 20_000
+"""An SSTable up to this size is part of every estimate. A few large values may fill most of it."""
 
 
 class Urgency(Enum):
@@ -52,6 +54,17 @@ class DeadEstimate:
     def dead_share(self) -> float:
         cost = self.size + ROW_COST_BYTES * self.rows
         return max(self.dead_bytes / self.size, self.dead_cost / cost)
+
+    @property
+    def valid_for_writes(self) -> int:
+        """How many rows may be written before the SSTable needs another estimate.
+
+        Each of them makes at most one of its rows dead.
+        """
+        room = Urgency.IDLE.value - self.dead_share
+        if room <= 0 or self.rows <= _SMALL_ROWS_MAX:
+            return 0
+        return int(self.rows * max(room, Urgency.LOW_SPACE.value))
 
 
 def choose_rewrites(

@@ -156,6 +156,7 @@ INDEXED_NAME_AT: Final = 35
 
 KEY_END: Final = b"\x00\x01"
 FOLDER_END: Final = b"\xff"
+_PAGES_PREFIX_BYTES: Final = 50
 _INVERT: Final = bytes(255 - byte for byte in range(256))
 _TIMESTAMP: Final = Struct(">QH16s")
 _OBJECT: Final = bytes((Table.OBJECT,))
@@ -426,6 +427,14 @@ def part_number_of(row_key: bytes) -> int:
 
 def pages_prefix(bucket: BucketId, data: DataId) -> bytes:
     return in_bucket(Table.PAGE, bucket) + data
+
+
+def common_pages_prefix(start: bytes, end: bytes | None) -> bytes | None:
+    """Return the `pages_prefix` of a key range that lies within one block list."""
+    prefix = start[:_PAGES_PREFIX_BYTES]
+    if len(prefix) < _PAGES_PREFIX_BYTES or prefix[TABLE_AT] != Table.PAGE or end is None:
+        return None
+    return prefix if end <= after_prefix(prefix) else None
 
 
 def page_row(bucket: BucketId, data: DataId, *, end: int) -> bytes:

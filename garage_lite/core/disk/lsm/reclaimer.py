@@ -5,13 +5,15 @@ free space only for the live rows of one file, and frees the rest at once. Files
 oldest first, because a deletion is dead only after the row that it covers is gone.
 
 The share of dead rows is estimated after startup, after a range drop, when the disk becomes full,
-and after enough writes. No timer runs on a store that is not written to.
+and after enough writes. A large SSTable is left out until the writes since its last estimate could
+make a rewrite worthwhile, unless space is short. No timer runs on a store that is not written to.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Generator
+from itertools import takewhile
 from typing import Final, Protocol, TypeVar
 
 from garage_lite.core.disk.lsm.dead_rows import DeadRows
@@ -90,10 +92,12 @@ class Reclaimer:
         self._retry: asyncio.TimerHandle | None = None
         self._stopped: NodeError | None = None
         self._written = 0
-        """Rows written since startup. The next three fields are values of this count."""
+        """Rows written since startup. The next four fields have values of this count."""
         self._at_last_timer = 0
         self._busy_due_at = 0
         self._idle_due_at = 0
+        self._estimate_due_at: dict[SSTableEntry, int] = {}
+        """A range drop changes an SSTable's entry, which makes its estimate due."""
         self.check_soon()
 
     @property
@@ -216,12 +220,21 @@ class Reclaimer:
             " by removing old metadata snapshots"
         )
 
+    async def _estimate_due(self, urgency: Urgency) -> dict[int, DeadEstimate]:
+        """Return new estimates by the number of the SSTable, oldest first."""
+        sstables, written, estimates = self._live_files.manifest.sstables, self._written, {}
+        self._estimate_due_at = {entry: self._estimate_due_at.get(entry, 0) for entry in sstables}
+        for entry in reversed(sstables):
+            if written < self._estimate_due_at[entry] and urgency is not Urgency.LOW_SPACE:
+                continue
+            if found := await self._examine(entry.number, lambda r: r.estimate(self._memtables)):
+                estimates[entry.number] = found
+                self._estimate_due_at[entry] = written + found.valid_for_writes
+        return estimates
+
     async def _rewrite_worthwhile(self, urgency: Urgency) -> None:
-        estimates: dict[int, DeadEstimate] = {}
-        for number in self._oldest_first():
-            estimate = await self._examine(number, lambda rows: rows.estimate(self._memtables))
-            if estimate is not None:
-                estimates[number] = estimate
+        sstables = self._live_files.manifest.sstables
+        estimates = await self._estimate_due(urgency)
         chosen = choose_rewrites(estimates, urgency, self._options.dead_bytes_min)
         if not chosen:
             return
@@ -233,9 +246,12 @@ class Reclaimer:
             if flushed or await self._examine(number, DeadRows.any_dead)
         ]
         if any(outcomes):
-            self.check_soon()  # The deletions that covered the removed rows are dead now.
+            # The newer deletions that covered the removed rows are dead now.
+            for entry in takewhile(lambda each: each.number != chosen[0], sstables):
+                self._estimate_due_at[entry] = 0
+            self.check_soon()
             left = sum([entry.size for entry in self._live_files.manifest.sstables])
-            if 2 * left <= sum([estimate.size for estimate in estimates.values()]):
+            if 2 * left <= sum([entry.size for entry in sstables]):
                 await self._jobs.trim_spares()
         else:
             if self._retry is not None:

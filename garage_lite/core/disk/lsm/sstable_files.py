@@ -54,6 +54,7 @@ from garage_lite.core.lsm.sstable import (
     decode_block,
     read_footer,
 )
+from garage_lite.core.model.rowkeys import Table, common_pages_prefix
 from garage_lite.core.ports import File, Files, OpenMode
 
 _log: Final = logging.getLogger(__name__)
@@ -545,6 +546,11 @@ class LiveSSTable:
                 return keys[-1]
         return None
 
+    def may_hold(self, prefix: bytes) -> bool:
+        """Return False if no key without its suffix is `prefix`."""
+        position, mask = probe(crc32(prefix))
+        return self.opened.words[position * self.opened.word_count >> 32] & mask == mask
+
     def overlaps(self, start: bytes, end: bytes | None) -> bool:
         return self.entry.last >= start and (end is None or self._low < end)
 
@@ -681,10 +687,13 @@ class SSTableSet:
         self, start: bytes, end: bytes | None, context: ReadContext
     ) -> list[Iterator[Batch]]:
         """Return an iterator over the rows with start <= key < end for each overlapping run, newest
-        run first."""
+        run first. For a block list, the Bloom filters rule out most runs."""
         found = []
+        prefix = common_pages_prefix(start, end) if Table.PAGE in self._suffix_bytes else None
         for sstables, _ in self.runs:
             within = [sstable for sstable in sstables if sstable.overlaps(start, end)]
+            if prefix is not None:
+                within = [sstable for sstable in within if sstable.may_hold(prefix)]
             if within:
                 found.append(_chain(within, start, end, context))
                 del within

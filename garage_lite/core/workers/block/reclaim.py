@@ -75,9 +75,11 @@ class ReclaimWorker:
         begun_us, now_us = store.clock.monotonic_us(), store.clock.now_us()
         start, self._scan_from = self._scan_from, _START
         end = due_key(now_us + DELETE_DELAY_US + 1, BlockHash(b""))
-        batches = store.tables.latest().scan(start, end)
+        counts = store.replica.resync_counts
+        is_due = (counts.length or not counts.is_exact) and await space.is_short()
+        batches = store.tables.latest().scan(start, end) if is_due else ()
         keys = next((keys for keys, _ in batches if keys), [])[:BATCH_BLOCKS]
-        if not keys or not await space.is_short():
+        if not keys:
             space.report_deleted_blocks(any_left=self._is_any_left)
             self._is_any_left = False
             return IDLE
