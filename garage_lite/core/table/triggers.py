@@ -129,7 +129,7 @@ def block_ref_changed(batch: WriteBatch, key: bytes, old: bytes | None, new: byt
     if not deleted:
         return
     if new is not None:
-        batch.queue_tombstone(key)
+        batch.drop_or_queue_tombstone(key)
     prefix = rowkeys.block_refs_prefix_of(key)
     if was_deleted or prefix in batch.checked_blocks:
         return

@@ -175,11 +175,13 @@ def test_a_reference_that_comes_deleted_queues_a_block_that_may_have_come_withou
     view.apply([Update(one, live)])
     view.apply([Update(two, dead)])
     assert view.of(Table.RESYNC) == {}
-    view = DictView()
-    view.apply([Update(two, dead)], now_ms=3)
-    (due,) = view.of(Table.RESYNC_DUE)
-    assert due_of(due) == ((3 + BLOCK_DELETE_DELAY_MS) * 1000, block)
-    assert view.apply([Update(two, dead)], now_ms=4) == []
+    for single_node in (True, False):
+        view = DictView()
+        view.apply([Update(two, dead)], now_ms=3, alone=single_node)
+        (due,) = view.of(Table.RESYNC_DUE)
+        assert due_of(due) == ((3 + BLOCK_DELETE_DELAY_MS) * 1000, block)
+        assert len(view.of(Table.BLOCK_REF)) == len(view.of(Table.TOMBSTONE)) == (not single_node)
+    assert view.apply([Update(two, dead)], now_ms=4, alone=False) == []
 
 
 def test_a_part_sent_again_replaces_the_earlier_one_in_any_order() -> None:

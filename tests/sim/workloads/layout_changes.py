@@ -20,7 +20,7 @@ from garage_lite.core.model.rowkeys import Table, block_of
 from garage_lite.core.workers.block.resync import failed_entries
 from tests.sim.harness import faults
 from tests.sim.harness.blocks import stored_blocks
-from tests.sim.harness.convergence import alike, left_over, raw_rows, unsettled_layouts
+from tests.sim.harness.convergence import alike, at_rest, left_over, raw_rows, unsettled_layouts
 from tests.sim.harness.history import Outcome
 from tests.sim.harness.stored_versions import stored_parts
 from tests.sim.workloads.directed import SYNC, change, holding, of_size, small
@@ -108,6 +108,30 @@ async def a_box_retires(run):
         await change(run, everyone)
         await settled(run)
     await owner.check()
+
+
+async def a_single_box_grows(run):
+    """A box deletes without tombstones while it is alone. Then two join it, and it may be alone
+    again before they join once more. Nothing may be lost, come back or be left over."""
+    chance, cluster = run.random, run.cluster
+    first = cluster.nodes[0]
+    await cluster.reconfigure("auto")
+    await asyncio.sleep(15)
+    owner = await Owner.begin(run)
+    for chosen in chance.choice(([[0, 1, 2]], [[0, 1], [0, 1, 2]], [[0, 1, 2], [0], [0, 1, 2]])):
+        await owner.work(members(run))
+        if chance.random() < 0.3:
+            first.kill(power=True)
+            await first.start()
+            await asyncio.sleep(15)
+        with owner.allowing_failures():
+            await run.together(owner.change_files([first]), cluster.change_layout(0, chosen))
+        await settled(run)
+        await asyncio.sleep(chance.choice((10, 120)))
+        await owner.check()
+    await owner.work_for_days(members(run))
+    await owner.check()
+    await at_rest(run)
 
 
 async def versions_across_layouts(run):

@@ -147,6 +147,9 @@ SCENARIOS: Final[dict[str, Workload]] = {
     "a box retires": Workload(
         layout_changes.a_box_retires, (), (), nodes=(3,), copies=(1, 2, 3, 3), spare=1, seeds=15
     ),
+    "a single box grows": Workload(
+        layout_changes.a_single_box_grows, (), (), nodes=(1,), copies=(1,), spare=2, seeds=15
+    ),
     "versions across layouts": Workload(
         layout_changes.versions_across_layouts, (), (), nodes=(3,), spare=1, seeds=15
     ),
