@@ -5,6 +5,7 @@ core/cluster/block transfers them.
     format           file names, compression and verification
     pack_format      the records of a pack file, and when to compact it
     pack_index       the rows that index the pack files
+    read_ahead       finds the locations of consecutive blocks without a lookup for each
     placement        assigns blocks to data directories
     markers          identifies data directories by their marker files
     refcount         counts the live references to a block

@@ -27,6 +27,9 @@ INTERVAL_SPREAD_US: Final = 10 * DAY_US
 PAUSE_US: Final = DAY_US
 CHECKPOINT_US: Final = 60_000_000
 RANDOM_BYTES: Final = 4
+AFTER_PACKS: Final = b"\xff" * 16
+"""The `pack` of a run that looks for orphans. Its `leaf` is then the beginning of the next hash.
+No id is greater, so earlier releases also take it to mean that all packs are done."""
 _IN_PACKS: Final = bytes(ID_BYTES)
 """Precedes a pack's id in place of a directory's. It sorts before every directory, so a release
 that does not know it starts the run again."""

@@ -13,6 +13,7 @@ import pytest
 from garage_lite.core.cluster.block import bulk
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB
+from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH
 from garage_lite.node import Node
@@ -298,3 +299,18 @@ def test_no_end_is_expected_while_nothing_can_be_copied(trouble: str) -> None:
             await asyncio.sleep(0.5)
 
     run(test)
+
+
+def test_the_first_box_does_not_look_up_each_block_that_it_sends() -> None:
+    async def test(cluster: Cluster) -> None:
+        copy = FirstCopy(cluster, PHOTOS)
+        store, lookups = cluster.nodes[FIRST].running.metadata, []
+        get = store.get
+        store.get = lambda key, **how: lookups.append(key[0]) or get(key, **how)
+        await copy.begin(SECOND)
+        assert Table.BLOCK_LOCATION in lookups
+        lookups.clear()
+        await copy.end(SECOND)
+        assert lookups.count(Table.BLOCK_LOCATION) < len(PHOTOS) / 2
+
+    run(test, spare=1)

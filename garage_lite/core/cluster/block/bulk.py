@@ -24,6 +24,7 @@ from typing import Any, Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.pack_index import record_row
+from garage_lite.core.block.read_ahead import LocationReadAhead
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.block.service import PIECE_BYTES, BlockService
 from garage_lite.core.cluster.throttle import Throttle
@@ -59,6 +60,9 @@ class BulkService:
         self._throttle = throttle
         self._turns: dict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
         """A peer's requests are served one after the other, so that the disk does not seek."""
+        self._read_ahead: dict[NodeId, LocationReadAhead] = defaultdict(
+            store.files.index.read_ahead
+        )
         self._parts = asyncio.Lock()
         self._next_part, self._next_part_until_us = b"", 0
 
@@ -106,19 +110,21 @@ class BulkService:
         raise InvalidArgument("a peer sent a malformed block request")
 
     async def _content(self, peer: NodeId, wanted: list[BlockHash]) -> AsyncIterator[Buffer]:
-        files = self._store.files
-        blocks, size = [], 0
+        files, ahead = self._store.files, self._read_ahead[peer]
+        blocks, locations, size = [], [], 0
         for block in wanted:
-            if (at := files.index.location(block)) and size + at.length <= READ_BYTES_MAX:
+            if (at := ahead.location(block)) and size + at.length <= READ_BYTES_MAX:
                 blocks.append(block)
+                locations.append(at)
                 size += at.length
         async with self._turns[peer], self._memory.hold(size):
             while blocks:
-                found = await files.get_stored_batch(blocks) or await self._read_alone(blocks[0])
+                found = await files.get_stored_batch(blocks, locations)
+                found = found or await self._read_alone(blocks[0])
                 parts: list[Buffer] = []
                 for block, stored in zip(blocks, found, strict=False):
                     parts += [HEADER.pack(block, stored.compressed, stored.size), *stored.buffers]
-                del blocks[: len(found) or 1]
+                del blocks[: len(found) or 1], locations[: len(found) or 1]
                 content = memoryview(b"".join(parts))
                 del found, parts
                 for start in range(0, len(content), PIECE_BYTES):

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from typing import Any, Final
 
 from garage_lite.core.disk.fs.bad_sectors import read_skipping_bad_pages
@@ -56,6 +57,14 @@ from garage_lite.core.ports import Buffer, Files
 REDUNDANCY_CHECK: Final = "redundancy"
 """The check that reports damage which parity or the manifest's copy repairs without any loss."""
 _CACHE_BYTES: Final = 8 * MIB
+
+
+class Thoroughness(Enum):
+    """How much of an SSTable is checked. Its rows are checked anyway if that shows a fault."""
+
+    ROWS = auto()
+    CHECKSUMS = auto()
+    FOOTERS = auto()
 
 
 @dataclass
@@ -210,12 +219,10 @@ def examine(
     new_id: bytes,
     findings: Findings,
     cache_bytes: int = _CACHE_BYTES,
-    *,
-    trust_checksums: bool = False,
+    check: Thoroughness = Thoroughness.ROWS,
 ) -> ExaminedStore:
     """Check every file of a metadata directory.
 
-    With `trust_checksums`, the rows of an SSTable are decoded only if a checksum is wrong.
     `new_id` becomes the store id if the manifest is lost. Raises DataDirError if this is not a
     metadata directory or a newer version wrote it, and StorageFailed if it cannot be listed.
     """
@@ -226,7 +233,7 @@ def examine(
     access = ReadContext(ByteCache(cache_bytes), ByteCache(cache_bytes))
     found = ExaminedStore(files, directory, suffix_bytes, LsmManifest(new_id), _access=access)
     try:
-        _examine(found, names, findings, trust_checksums)
+        _examine(found, names, findings, check)
     except OSError as error:
         found.close()
         raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
@@ -234,7 +241,7 @@ def examine(
 
 
 def _examine(
-    found: ExaminedStore, names: list[str], findings: Findings, trust_checksums: bool
+    found: ExaminedStore, names: list[str], findings: Findings, check: Thoroughness
 ) -> None:
     _load_manifest(found, names, findings)
     manifest, directory = found.manifest, found.directory
@@ -250,13 +257,14 @@ def _examine(
     found.open_sstables()
     for entry in found.manifest.sstables:
         sstable = found.sstable(entry.number)
-        state = finish(sstable.check())
+        is_trusted = check is Thoroughness.FOOTERS and not (sstable.damage or sstable.is_suspect)
+        state = ParityState.GOOD if is_trusted else finish(sstable.check())
         if isinstance(state, RepairingReader):
             _report_repairable(found, sstable, sstable.path, findings)
             continue
         if state is ParityState.DAMAGED:
             _report_repairable(found, sstable, sstable.parity_path, findings)
-        footer = sstable.footer if trust_checksums and state is not None else None
+        footer = sstable.footer if check is not Thoroughness.ROWS and state is not None else None
         known = entry.rows, entry.first, entry.last
         if footer is None or (footer.rows, footer.first, footer.last) != known:
             _check_sstable(found, entry, findings, is_intact=state is not None)

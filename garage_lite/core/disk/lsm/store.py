@@ -641,13 +641,19 @@ class MetadataStore:
         except OSError as error:
             raise StorageFailed(f"the metadata manifest can't be written: {error}") from error
 
-    async def snapshot(self, name: str, parent: str | None = None, *, flush: bool = False) -> str:
+    async def verify_for_snapshot(self) -> bool:
+        """Like `scrub`, without pauses. Raises DiskNotResponding."""
+        return await self._stalls.in_time(self.scrub(paced=False))
+
+    async def snapshot(
+        self, name: str, parent: str | None = None, *, for_backup: bool = False
+    ) -> str:
         """Create the snapshot `name` of everything that is durable now, and return its directory.
 
         The directory is in `parent`, or else with the other snapshots, and can be opened as a
         store. The files are verified first, so that damage is known before older snapshots are
-        pruned. With `flush`, few rows are left in its log, which a reader must keep in memory.
-        Raises DataDirError (name taken or invalid), DiskFull, StorageFailed.
+        pruned. With `for_backup`, the caller has done that, and few rows are left in the log, which
+        a reader must keep in memory. Raises DataDirError (about the name), DiskFull, StorageFailed.
         """
         path = f"{parent or self._snapshots}/{name}"
         if not _SNAPSHOT_NAME.fullmatch(name):
@@ -655,11 +661,12 @@ class MetadataStore:
                 f"a snapshot can't be named {name!r}: use only letters, digits, dots, underscores "
                 "and hyphens"
             )
-        return await self._stalls.in_time(self._snapshot(path, flush))
+        return await self._stalls.in_time(self._snapshot(path, for_backup))
 
-    async def _snapshot(self, path: str, flush: bool) -> str:
-        await self.scrub(paced=False)
-        if flush:
+    async def _snapshot(self, path: str, for_backup: bool) -> str:
+        if not for_backup:
+            await self.scrub(paced=False)
+        else:
             with contextlib.suppress(DiskFull, StorageFailed):  # the log then has the rows
                 await self._flush_above(SNAPSHOT_LOG_ROW_BYTES)
         try:

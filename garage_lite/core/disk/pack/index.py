@@ -21,6 +21,7 @@ from garage_lite.core.block.pack_index import (
     record_row,
     state_row,
 )
+from garage_lite.core.block.read_ahead import LocationReadAhead
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import DamagedRow
 from garage_lite.core.ids import BlockHash
@@ -73,6 +74,9 @@ class PackIndex:
             self.is_damaged = True
             return None
         return None if value is None else decode_location(value)
+
+    def read_ahead(self) -> LocationReadAhead:
+        return LocationReadAhead(self._replica.durable.get, self._replica.durable.scan)
 
     def latest(self, key: bytes) -> bytes | None:
         return self._replica.latest.get(key)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -453,14 +453,19 @@ class PackedBlocks:
         The result ends before the first block that is missing, corrupt, unreadable or on a slow
         disk. The caller must `get` that block, which reports the fault and starts its repair.
         """
-        return await self._read_batch(blocks, self._io.read)
+        return await self._read_batch(blocks, map(self.index.location, blocks), self._io.read)
 
-    async def get_stored_batch(self, blocks: Sequence[BlockHash]) -> list[StoredBlock]:
-        """Like `get_batch`, but return the blocks in their stored form."""
-        return await self._read_batch(blocks, self._io.read_stored)
+    async def get_stored_batch(
+        self, blocks: Sequence[BlockHash], locations: Iterable[Location | None]
+    ) -> list[StoredBlock]:
+        """Like `get_batch`, but in the stored form, and at locations that may be outdated."""
+        return await self._read_batch(blocks, locations, self._io.read_stored)
 
     async def _read_batch(
-        self, blocks: Sequence[BlockHash], read_copy: Callable[[BlockCopy], T]
+        self,
+        blocks: Sequence[BlockHash],
+        locations: Iterable[Location | None],
+        read_copy: Callable[[BlockCopy], T],
     ) -> list[T]:
         def read(readers: Sequence[Callable[[], T]]) -> list[T]:
             found = []
@@ -472,7 +477,9 @@ class PackedBlocks:
             return found
 
         contents: list[T] = []
-        planned = [self._batch_reader(block, read_copy) for block in blocks]
+        planned = [
+            self._batch_reader(*one, read_copy) for one in zip(blocks, locations, strict=True)
+        ]
         for directory, run in groupby(planned, itemgetter(0)):
             readers = [reader for _, reader in run]
             try:
@@ -512,10 +519,11 @@ class PackedBlocks:
         return found
 
     def _batch_reader(
-        self, block: BlockHash, read: Callable[[BlockCopy], T]
+        self, block: BlockHash, at: Location | None, read: Callable[[BlockCopy], T]
     ) -> tuple[BlockDirectory, Callable[[], T]]:
         """Return a blocking function that reads and verifies a block, and where to run it."""
-        at = self.index.location(block)
+        if block in self.context.unreadable:  # Only its current copy can clear that mark.
+            at = self.index.location(block)
         if at is None or at.quarantined:
             directory = self.directory_of(block)
             return directory, partial(self.single_files.fetch, block, directory, read)
@@ -702,12 +710,15 @@ class PackedBlocks:
         return [self._pack_io.copy_of(record) for record in records]
 
     async def check(self, copy: BlockCopy) -> FileCheckResult:
-        """Verify one copy. Quarantine it if it is corrupt, or restore it if it is good again."""
-        if copy.location is None:
+        """Verify one copy. Quarantine it if it is corrupt, or restore it if it is good again.
+
+        A record is read where it was listed, and is looked up by its hash only if that fails. A
+        quarantined one is therefore restored only if the location in `copy` has that flag.
+        """
+        if (at := copy.location) is None:
             return await self.single_files.check(copy)
         block = copy.name.block
-        at = self.index.location(block)  # it may have moved since it was listed
-        if at is None:
+        if block in self.context.unreadable and (at := self.index.location(block)) is None:
             return FileCheckResult.GONE
         record = PackRecord(block, at)
         copy = self._pack_io.copy_of(record)
@@ -718,16 +729,8 @@ class PackedBlocks:
 
         try:
             has_header, stored = await self.context.look(read, copy.directory)
-        except CorruptCopy as error:
-            if at.quarantined:
-                return FileCheckResult.QUARANTINED
-            is_corrupt = await self._quarantine(error.copy)
-            return FileCheckResult.CORRUPT if is_corrupt else FileCheckResult.GOOD
-        except BlockMissing:
-            return FileCheckResult.GONE
         except StorageFailed as error:
-            await self.context.note_unreadable(block, error)
-            raise
+            return await self._check_failed(record, error)
         self.context.unreadable.discard(block)
         if at.quarantined:
             await self._set_quarantined(record, False)
@@ -735,6 +738,20 @@ class PackedBlocks:
         if not has_header:
             await self._repair_header(record, stored)
         return FileCheckResult.GOOD
+
+    async def _check_failed(self, record: PackRecord, error: StorageFailed) -> FileCheckResult:
+        at = self.index.location(record.block)
+        if at is not None and at[:2] != record.location[:2]:  # It has moved since it was listed.
+            return await self.check(self._pack_io.copy_of(PackRecord(record.block, at)))
+        if at is None or isinstance(error, BlockMissing):
+            return FileCheckResult.GONE
+        if not isinstance(error, CorruptCopy):
+            await self.context.note_unreadable(record.block, error)
+            raise error
+        if at.quarantined:
+            return FileCheckResult.QUARANTINED
+        is_corrupt = await self._quarantine(error.copy)
+        return FileCheckResult.CORRUPT if is_corrupt else FileCheckResult.GOOD
 
     async def _repair_header(self, record: PackRecord, stored: StoredBlock) -> None:
         """Write a good block again, because a rescan would not find it."""

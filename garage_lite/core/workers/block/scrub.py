@@ -8,7 +8,8 @@ store handles a corrupt file by quarantining it and queueing the block for resyn
 A file without a resync entry is also queued if it has no live reference or belongs to other nodes.
 Such a file is left by a crash during a deletion or by two layout changes in a row, and nothing else
 would find it. Finally, the scrub checks that every referenced block exists, because a walk over the
-files cannot find a file that has vanished.
+files cannot find a file that has vanished. Both checks follow the order of the hashes, after the
+packs have been read, because a lookup in any other order makes the disk seek.
 
 The scrub waits for a disk that is missing or not responding. After an hour it leaves that disk out,
 if the node has another one. A run that has left anything out does not count as completed.
@@ -24,8 +25,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
+from garage_lite.core.block.format import LEAVES
 from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.block.pack_format import PackRecord
+from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.scrub import (
+    AFTER_PACKS,
     CHECKPOINT_US,
     RANDOM_BYTES,
     ScrubGaps,
@@ -41,6 +46,7 @@ from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import (
     DamagedRow,
+    DiskFull,
     DiskUnavailable,
     NodeError,
     NotAllowedHere,
@@ -159,10 +165,16 @@ class ScrubWorker:
             return BUSY
         if self._last_probed is not None:
             return await self._probe_next_blocks()
+        if due.pack == AFTER_PACKS:
+            return await self._check_next_locations()
         if not self._batch:
             return await (self._next_folder() if due.pack is None else self._next_records())
         start = clock.monotonic_us()
         await self._check_next()
+        return await self._end_step(start)
+
+    async def _end_step(self, start: int) -> StepResult:
+        clock = self._store.clock
         if clock.monotonic_us() >= self._checkpoint_us:
             await self._save(self.state)
         took = clock.monotonic_us() - start
@@ -238,7 +250,7 @@ class ScrubWorker:
         return await self._next_records()
 
     async def _next_records(self) -> StepResult:
-        """Advance to the next records of a pack, or to the existence check after the last one."""
+        """Advance to the next records of a pack, or to the orphans after the last one."""
         state = self.state
         if self._packs is None:
             self._packs = self._store.files.pack_sizes()
@@ -253,7 +265,35 @@ class ScrubWorker:
             if found:
                 self.state, self._batch = state.at(pack, offset), found[::-1]
                 return BUSY
-        return await self._probe_next_blocks()
+        self.state = state.at(AFTER_PACKS, 0)
+        return await self._check_next_locations()
+
+    async def _check_next_locations(self) -> StepResult:
+        """Look at the next packed blocks, or advance to the existence check after the last one."""
+        state, start = self.state, self._store.clock.monotonic_us()
+        leaf, count = state.leaf, 0
+        while leaf < LEAVES and count < SOUGHT_AT_ONCE:
+            number, records = self._store.files.index.next_leaf(leaf) or (LEAVES, [])
+            leaf, count = number + 1, count + max(len(records), 1)
+            for record in records:
+                await self._check_location(record)
+        if self.state is not state:
+            return BUSY  # a command changed the state in the meantime
+        self.state = state.at(AFTER_PACKS, leaf)
+        return await (self._end_step(start) if leaf < LEAVES else self._probe_next_blocks())
+
+    async def _check_location(self, record: PackRecord) -> None:
+        """Handle an orphan, and restore a quarantined record that is good again."""
+        store, block, checked = self._store, record.block, FileCheckResult.GOOD
+        await asyncio.sleep(0)
+        try:
+            if record.location.quarantined:
+                checked = await store.files.check(store.files.packs.io.copy_of(record))
+            references = store.tables.latest().with_prefix(block_refs_prefix(block))
+            if not (store.owns(block) and live_count(references)):
+                await self._check_orphan(block, checked)
+        except (StorageFailed, DiskFull) as error:  # The other two passes count what is unverified.
+            log.warning("scrub: %s", error.message)
 
     def _leaves_out(self, directory: BlockDirectory) -> bool:
         """Return whether to skip something because its disk has been unavailable for too long."""
@@ -330,7 +370,7 @@ class ScrubWorker:
             self._count_unreadable()
             log.warning("scrub: %s", error.message)
             checked = FileCheckResult.GONE
-        if checked in (FileCheckResult.GOOD, FileCheckResult.QUARANTINED):
+        if copy.location is None:
             await self._check_orphan(copy.name.block, checked)
         if batch is not self._batch:
             return  # the run was cancelled in the meantime
@@ -341,6 +381,8 @@ class ScrubWorker:
 
     async def _check_orphan(self, block: BlockHash, checked: FileCheckResult) -> None:
         """Queue an orphaned file for resync, or delete it if it is quarantined and not needed."""
+        if checked not in (FileCheckResult.GOOD, FileCheckResult.QUARANTINED):
+            return
         async with self._store.locks.hold(block):
             facts = await self._store.state_for_deletion(block)
             kept = facts.owner and facts.live

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, TypeVar
 
@@ -22,6 +23,7 @@ from garage_lite.core.cluster.table.quorum_io import retry_on_new_layout
 from garage_lite.core.cluster.table.scan import page_of
 from garage_lite.core.cluster.table.service import ReadOp
 from garage_lite.core.errors import (
+    DiskNotResponding,
     DiskUnavailable,
     NodeError,
     QuorumNotReached,
@@ -72,6 +74,7 @@ class ClusterSource(LocalSource):
     def __init__(self, parts: NodeParts, claimant: Claimant, run: InThread, node: Node) -> None:
         super().__init__(parts, claimant, run)
         self._node = node
+        self._ahead = node.storage.blocks.store.files.index.read_ahead()
         self._fetching = asyncio.Semaphore(CONCURRENCY_MAX)
         self._lacked_replicas = False
         self._with_losses: set[NodeId] = set()
@@ -200,7 +203,10 @@ class ClusterSource(LocalSource):
         return [position_of(self._node.tables.durable().get, block) for block in blocks]
 
     async def blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
-        return list(await gather_or_cancel(map(self._block, blocks)))
+        files, found = self._node.storage.blocks.store.files, []
+        with suppress(DiskNotResponding):  # `_block` then asks the peers.
+            found = await files.get_stored_batch(blocks, map(self._ahead.location, blocks))
+        return [*found, *await gather_or_cancel(map(self._block, blocks[len(found) :]))]
 
     async def _block(self, block: BlockHash) -> StoredBlock | None:
         """While a node is down, a block that was deleted can't be told from an unreachable one."""

@@ -100,6 +100,7 @@ class _RunningNode(SnapshotSource):
     ) -> None:
         super().__init__(parts, claimant, run, self._open_snapshot, self._read_held_blocks)
         self._node, self._store = node, node.storage.blocks.store
+        self._ahead = self._store.files.index.read_ahead()
         self._hold: BlockHold | None = None
         self._files = contextlib.ExitStack()
         """Closes and removes the snapshot. That blocks."""
@@ -116,7 +117,9 @@ class _RunningNode(SnapshotSource):
         host, hold = self._parts.host, BlockHold(self._store.leases, self._run)
         self._hold, snapshot = hold, Snapshot(host, self._node)
         self._files.callback(snapshot.discard)
-        metadata = await self._run(Metadata, host, await snapshot.take(self._run), self._files)
+        is_sound = await self._node.metadata.verify_for_snapshot()
+        directory = await snapshot.take(self._run)
+        metadata = await self._run(Metadata, host, directory, self._files, is_sound)
         if not metadata.damage:  # Otherwise an object may have lost its references.
             hold.limit_to(metadata.rows)
         return metadata
@@ -131,7 +134,8 @@ class _RunningNode(SnapshotSource):
             self._hold.release(position)
 
     async def _read_held_blocks(self, blocks: Sequence[BlockHash]) -> list[StoredBlock | None]:
-        return [await self._read_block(block) for block in blocks]
+        found = await self._store.files.get_stored_batch(blocks, map(self._ahead.location, blocks))
+        return [*found, *[await self._read_block(block) for block in blocks[len(found) :]]]
 
     async def _read_block(self, block: BlockHash) -> StoredBlock | None:
         files = self._store.files

@@ -46,7 +46,7 @@ class Snapshot:
         await run(_remove, self._host, self._path)
         await run(discard_snapshot, self._host, directory)
         try:
-            return await self._node.metadata.snapshot(self._name, directory, flush=True)
+            return await self._node.metadata.snapshot(self._name, directory, for_backup=True)
         except DiskFull as error:
             raise BackupFailed(
                 f"The disk of {directory} has no room for a snapshot. Free some space, or stop the"

@@ -27,6 +27,7 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
 from garage_lite.core.block.pack_format import ID_BYTES as PACK_ID_BYTES
 from garage_lite.core.block.pack_index import decode_location, location_row
+from garage_lite.core.block.read_ahead import LocationReadAhead
 from garage_lite.core.block.resync import NOT_LOOKED_UP
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
@@ -36,7 +37,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
 from garage_lite.core.disk.losses import read_losses, record_loss
-from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
+from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, Thoroughness, examine
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
@@ -242,13 +243,15 @@ def _rows_between(rows: ExaminedStore, start: bytes, end: bytes) -> Iterator[Sto
 class Metadata:
     """A checked metadata directory that does not change. Every method blocks."""
 
-    def __init__(self, host: Host, directory: str, stack: contextlib.ExitStack) -> None:
+    def __init__(
+        self, host: Host, directory: str, stack: contextlib.ExitStack, is_sound: bool = False
+    ) -> None:
+        """`is_sound` says that the node has just verified the SSTables, and found no damage."""
         self._host = host
         findings = Findings()
         new_id, cached = host.entropy.token(16), BACKUP_SNAPSHOT_CACHE_BYTES
-        self.rows = examine(
-            host.files, directory, SUFFIX_BYTES, new_id, findings, cached, trust_checksums=True
-        )
+        check = Thoroughness.FOOTERS if is_sound else Thoroughness.CHECKSUMS
+        self.rows = examine(host.files, directory, SUFFIX_BYTES, new_id, findings, cached, check)
         stack.callback(self.rows.close)
         self.damage = [
             f"The node's metadata is damaged: {each.where.rpartition('/')[2]}: {each.text}"
@@ -602,8 +605,11 @@ async def stopped_node(
         blocks = await run(ReadOnlyBlocks, host.files, paths, metadata.rows.get)
         if unusable := await run(blocks.unusable_directories):
             raise BackupFailed(unusable[0])
+        ahead = LocationReadAhead(metadata.rows.get, metadata.rows.scan)
 
         def read(block: BlockHash) -> StoredBlock | None:
+            with contextlib.suppress(StorageFailed):  # `get` tries every copy.
+                return blocks.get_at(block, ahead.location(block)).stored
             try:
                 return blocks.get(block).stored
             except StorageFailed as error:

@@ -16,6 +16,7 @@ from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.core.workers.block.scrub import ScrubWorker
 from garage_lite.core.workers.runtime.runner import WorkerRunner, WorkerState
 from tests.core.blocks_on_disk import named, noise
+from tests.core.disk.lsm.decoded_pages import decoded_pages
 from tests.core.workers.block.block_node import Node
 from tests.sim.harness.loop import run
 
@@ -510,5 +511,75 @@ def test_a_run_that_leaves_out_a_check_is_not_completed(fault) -> None:
         await steps(scrub)
         assert scrub.state.phase is ScrubPhase.WAITING and not scrub.state.completed_us
         assert ("looked up" if "lookup" in fault else "metadata") in scrub.progress().failure
+
+    run(scenario())
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("block_format", ["packs"], indirect=True)
+def test_a_run_decodes_under_half_a_metadata_page_for_a_block(monkeypatch) -> None:
+    async def scenario() -> None:
+        pages, node = decoded_pages(monkeypatch), await Node.open()
+        await asyncio.gather(*(node.put(noise(number, 40), number) for number in range(1000)))
+        await node.metadata.flush()
+        await asyncio.sleep(60)
+        pages.clear()
+        scrub = scrub_of(node)
+        await scrub.command("start")
+        await steps(scrub)
+        assert scrub.state.completed_us and 0 < len(pages) < 500
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("block_format", ["packs"], indirect=True)
+def test_the_search_for_orphans_continues_after_a_restart() -> None:
+    async def scenario() -> None:
+        node = await Node.open()
+        orphans = await asyncio.gather(*(node.orphan(noise(number, 40)) for number in range(150)))
+        scrub = scrub_of(node)
+        await scrub.command("start")
+        while not node.entries():
+            await scrub.work()
+        await scrub.command("pause")
+        await scrub.command("resume")
+        assert not all(map(node.store.entry, orphans))
+        node.disk.reads = []
+        for _ in range(2):  # One step of 64 blocks after each restart
+            await steps(scrub_of(node), 1)
+        assert all(map(node.store.entry, orphans))
+        assert not [path for path, *_ in node.disk.reads if path.endswith(".pack")]
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("block_format", ["packs"], indirect=True)
+@pytest.mark.parametrize("change", ["deleted", "moved", "moved and damaged"])
+def test_a_record_that_changes_after_it_was_listed_is_judged_where_it_is_now(change) -> None:
+    async def scenario() -> None:
+        node = await filled()
+        scrub, block = scrub_of(node), named(noise(9, 40))
+        await scrub.command("start")
+        await steps(scrub, 3)
+        node.rot(block, 0)
+        await (node.store.files.delete(block) if change == "deleted" else node.put(noise(9, 40), 9))
+        if change == "moved and damaged":
+            node.rot(block, 0)
+        await steps(scrub)
+        assert scrub.state.corruptions == (change == "moved and damaged")
+        assert node.store.files.has(block) == (change == "moved")
+
+    run(scenario())
+
+
+def test_a_quarantined_block_that_reads_correctly_again_is_restored() -> None:
+    async def scenario() -> None:
+        node = await filled()
+        scrub, block = scrub_of(node), named(noise(3, 40))
+        for is_good in (False, True):
+            node.rot(block, 7)  # The second time, this flips the bit back.
+            await scrub.command("start")
+            await steps(scrub)
+            assert node.store.files.has(block) == is_good
 
     run(scenario())
