@@ -19,7 +19,8 @@ run by default. The exit code is 1 if a figure misses its target, which is set f
 
 Cold reads come from a model of the kernel's cache (probe/engine_counts.py), and cover only the
 metadata. A backup's packs hold 8,192 tiny blocks instead of about 8 of full size, so work for each
-pack is underrated, unless `--backup-pack-blocks 8` is given.
+pack is underrated, unless `--backup-pack-blocks 8` is given. The backup is then not encrypted,
+because that would pad each pack to 256 KiB. Runs that share a state must agree on that option.
 
 TESTED_PROGRAM may name the .venv/bin/garage-lite of another source tree, but no frozen program.
 """
@@ -375,7 +376,7 @@ def empty(bench: Bench) -> None:
     def blocks_done() -> float | None:
         (job,) = own_answer(node, "GetDiskJobs")["jobs"]
         assert not (job["error"] or job["lostBlocks"]), job
-        if job["state"] == "done":
+        if job["state"] == "finished":
             return None
         return bench.blocks * job["bytesDone"] / max(job["bytesTotal"], 1)
 
@@ -437,7 +438,9 @@ def file_sizes(folder: Path) -> dict[tuple[Path, int], int]:
 def backup(bench: Bench) -> None:
     with bench.running(node := bench.copy()) as probe:
         (folder := node.directory / "backup").mkdir()
-        settings = {"destination": str(folder), "encrypt": True, "passphrase": PASSPHRASE}
+        settings = {"destination": str(folder), "encrypt": False}
+        if not bench.options.backup_pack_blocks:
+            settings |= {"encrypt": True, "passphrase": PASSPHRASE}
         settings["intervalSeconds"] = 30 * 86_400  # A kept state must not start a run itself.
         work = run_backup(bench, probe, "the first backup", "SetBackupSchedule", settings)
         bench.show_each("a block of the first backup", work, bench.blocks)
@@ -478,7 +481,8 @@ def restore(bench: Bench) -> None:
     source, directory = after_first_backup(bench), bench.new_directory()
     shutil.copy(source / FACTS, directory)
     with bench.probed(node := Household(directory)) as probe:
-        node.environment["GARAGE_BACKUP_PASSPHRASE"] = PASSPHRASE
+        if not bench.options.backup_pack_blocks:
+            node.environment["GARAGE_BACKUP_PASSPHRASE"] = PASSPHRASE
         work = probe.run("backup", "restore", str(source / "backup"), "--trial")
         bench.show("a full restore", work)
         bench.show_each("a restored block", work, bench.blocks)

@@ -29,7 +29,7 @@ def keep_backup_packs(prune):
 
 
 def limit_backup_packs(pack):
-    """Give a backup as many packs as blocks of full size would, without padding them as much."""
+    """Give a backup as many packs as blocks of full size would."""
     has_room_for = pack.PackBuilder.has_room_for
 
     def has_room(self, size):
@@ -37,7 +37,6 @@ def limit_backup_packs(pack):
         return not is_full and has_room_for(self, size)
 
     replace(pack.PackBuilder, "has_room_for", has_room)
-    replace(pack, "_SMALLEST_STEP", 1024)
 
 
 def restore_in_one_pass(run):
