@@ -221,7 +221,7 @@ def neighbouring_folders(count: int, wanted: int) -> dict[str, list[File]]:
 # --- stages of single files
 
 
-def start(bench: Bench) -> None:
+def measure_start(bench: Bench) -> None:
     with bench.probed(bench.copy()) as probe:
         bench.show("start", probe.start())
         with probe.measuring(is_cold=False) as work:
@@ -229,7 +229,7 @@ def start(bench: Bench) -> None:
         bench.show("after the start, until quiet", work)
 
 
-def get(bench: Bench) -> None:
+def measure_get(bench: Bench) -> None:
     some = list(islice(current_files(bench.count), bench.options.files))
     with bench.running(node := bench.copy()) as probe, probe.measuring() as work:
         read_files(node, some)
@@ -237,12 +237,22 @@ def get(bench: Bench) -> None:
     bench.show_each("a GET", work, len(some))
 
 
-def put(bench: Bench) -> None:
+def measure_put(bench: Bench) -> None:
     with bench.running(node := bench.copy()) as probe, probe.measuring() as work:
         put_photos(node, bench.options.files)
         bench.settle(probe)
     bench.show(f"{bench.options.files:,} PUTs, until quiet", work)
     bench.show_each("a PUT", work, bench.options.files)
+
+
+def settle_removals(bench: Bench, probe: Probe, least: int) -> None:
+    """Wait until so many removed versions have released their blocks, and then for quiet."""
+
+    def count_of(name: str) -> int:
+        return int(worker(probe.node, name)["freeform"][0].split()[0])
+
+    probe.until(lambda: count_of("Cascade worker") + count_of("Early cascade worker") >= least)
+    bench.settle(probe)
 
 
 def collect_tombstones(bench: Bench, probe: Probe, least: int) -> Work:
@@ -262,7 +272,7 @@ def collect_tombstones(bench: Bench, probe: Probe, least: int) -> Work:
     return work
 
 
-def rename(bench: Bench) -> None:
+def measure_rename(bench: Bench) -> None:
     folders = neighbouring_folders(bench.count, bench.options.files)
     moved = [
         file._replace(key="Moved/" + file.key.split("/", 2)[2])
@@ -277,14 +287,14 @@ def rename(bench: Bench) -> None:
                 job = console.call("POST", path, request.encode(), "application/json")["job"]
                 while job["state"] in ("waiting", "running"):
                     job = console.get(f"/api/jobs/{job['id']}", wait=1)
-            bench.settle(probe)
+            settle_removals(bench, probe, len(moved))
         read_files(node, moved)
         bench.show(f"{len(moved):,} renames, until quiet", work)
         work += collect_tombstones(bench, probe, len(moved))
     bench.show_each("a rename", work, len(moved))
 
 
-def delete(bench: Bench) -> None:
+def measure_delete(bench: Bench) -> None:
     folders = neighbouring_folders(bench.count, bench.options.files)
     some = [file for own in folders.values() for file in own][: bench.options.files]
     with bench.running(node := bench.copy()) as probe, client_of(node) as client:
@@ -300,7 +310,7 @@ def delete(bench: Bench) -> None:
                 digest = {"content-md5": base64.b64encode(hashlib.md5(body).digest()).decode()}
                 reply = client.call("POST", BUCKET, "", "delete=", body, digest)
                 assert reply.status == 200 and b"<Error>" not in reply.body, reply
-            bench.settle(probe)
+            settle_removals(bench, probe, len(some))
         bench.show(f"{len(some):,} permanent deletions, until quiet", work)
         with probe.measuring(is_cold=False) as of_blocks:
             probe.advance_clock(660)
@@ -353,7 +363,7 @@ def measure_job(
         bench.show_each(unit, work, count)
 
 
-def scrub(bench: Bench) -> None:
+def measure_scrub(bench: Bench) -> None:
     def begin() -> None:
         own_answer(node, "LaunchRepairOperation", {"repairType": {"scrub": "start"}})
 
@@ -369,7 +379,7 @@ def scrub(bench: Bench) -> None:
         measure_job(bench, {"a scrubbed block": probe}, begin, blocks_done)
 
 
-def empty(bench: Bench) -> None:
+def measure_empty(bench: Bench) -> None:
     def begin() -> None:
         node.cli("disk", "remove", old, "--no-wait", "--keep-metadata", timeout=WAIT_SECONDS)
 
@@ -388,7 +398,7 @@ def empty(bench: Bench) -> None:
         measure_job(bench, {"a block of an emptied disk": probe}, begin, blocks_done)
 
 
-def fill(bench: Bench) -> None:
+def measure_fill(bench: Bench) -> None:
     def begin() -> None:
         (other,) = new.asked("GetClusterStatus")["nodes"]
         (connected,) = old.asked("ConnectClusterNodes", [f"{other['id']}@{other['addr']}"])
@@ -435,7 +445,7 @@ def file_sizes(folder: Path) -> dict[tuple[Path, int], int]:
     return {(path, stat.st_mtime_ns): stat.st_size for path, stat in found}
 
 
-def backup(bench: Bench) -> None:
+def measure_backup(bench: Bench) -> None:
     with bench.running(node := bench.copy()) as probe:
         (folder := node.directory / "backup").mkdir()
         settings = {"destination": str(folder), "encrypt": False}
@@ -455,7 +465,7 @@ def backup(bench: Bench) -> None:
 
 def after_first_backup(bench: Bench) -> Path:
     if not bench.backed_up.exists():
-        backup(bench)
+        measure_backup(bench)
     kept, asked = (
         (each / FACTS).read_text() for each in (bench.backed_up, bench.options.directory)
     )
@@ -463,7 +473,7 @@ def after_first_backup(bench: Bench) -> Path:
     return bench.backed_up
 
 
-def nightly(bench: Bench) -> None:
+def measure_nightly(bench: Bench) -> None:
     with bench.running(node := bench.copy(after_first_backup(bench))) as probe:
         photo_bytes, folder = put_photos(node, NIGHTLY_PHOTOS), node.directory / "backup"
         bench.settle(probe)
@@ -477,7 +487,7 @@ def nightly(bench: Bench) -> None:
     bench.figure("MB sent beyond the photos", (sent - photo_bytes) / 1e6)
 
 
-def restore(bench: Bench) -> None:
+def measure_restore(bench: Bench) -> None:
     source, directory = after_first_backup(bench), bench.new_directory()
     shutil.copy(source / FACTS, directory)
     with bench.probed(node := Household(directory)) as probe:
@@ -496,8 +506,17 @@ def restore(bench: Bench) -> None:
 
 
 STAGES = {
-    stage.__name__: stage
-    for stage in (start, get, put, rename, delete, scrub, backup, nightly, restore, empty, fill)
+    "start": measure_start,
+    "get": measure_get,
+    "put": measure_put,
+    "rename": measure_rename,
+    "delete": measure_delete,
+    "scrub": measure_scrub,
+    "backup": measure_backup,
+    "nightly": measure_nightly,
+    "restore": measure_restore,
+    "empty": measure_empty,
+    "fill": measure_fill,
 }
 
 
