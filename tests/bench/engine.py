@@ -39,6 +39,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
@@ -47,6 +48,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from garage_lite.core.cluster.sync.recovery import UNCONFIRMED_SECONDS
 from tests.bench.household import (
     BLOCK_BYTES,
     BUCKET,
@@ -298,6 +300,7 @@ def measure_delete(bench: Bench) -> None:
     folders = neighbouring_folders(bench.count, bench.options.files)
     some = [file for own in folders.values() for file in own][: bench.options.files]
     with bench.running(node := bench.copy()) as probe, client_of(node) as client:
+        time.sleep(UNCONFIRMED_SECONDS)  # A node deletes no block so soon after its start.
         versions = []
         for file in some:
             version = client.call("HEAD", BUCKET, file.key).headers["x-amz-version-id"]
