@@ -107,7 +107,7 @@ def sqlite() -> ModuleType | None:
 
 
 @cache
-def library_functions(file: str, *declared: tuple[str, str]) -> tuple[Any, list[Any]] | None:
+def library_functions(file: str | None, *declared: tuple[str, str]) -> tuple[Any, list[Any]] | None:
     """Return cffi's FFI and some functions of a shared library, each given as (name, C type).
 
     Return None if the system lacks the library. The first call reads files.

@@ -91,6 +91,7 @@ from garage_lite.updates.trial import watching_trial
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
+from garage_lite.web.http.ciphers import prefer_fastest_cipher
 
 log = logging.getLogger(__name__)
 
@@ -152,6 +153,7 @@ def tune_interpreter() -> None:
     """Adjust interpreter defaults that are too slow or use too much memory on a small board."""
     share_one_heap()
     raise_open_files_limit()
+    prefer_fastest_cipher()
     # Switch threads often, so that a busy background thread does not delay requests.
     sys.setswitchinterval(0.0005)
     gc.set_threshold(50_000, 20, 50)

@@ -15,4 +15,5 @@ do.
     rate_limit  limit on requests with a wrong token or password
     redaction   removes secrets from request targets, for logs and traces
     tls         reloadable TLS certificates
+    ciphers     prefers ChaCha20 on a processor without AES instructions
 """

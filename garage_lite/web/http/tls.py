@@ -160,7 +160,9 @@ def _no_password() -> str:
 def _empty_context() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.set_ciphers(CIPHERS)
+    # TLS 1.2 follows the order of TLS 1.3, which ciphers.py or the operator has chosen.
+    prefers_chacha = "CHACHA20" in context.get_ciphers()[0]["name"]
+    context.set_ciphers(f"ECDHE+CHACHA20:{CIPHERS}" if prefers_chacha else CIPHERS)
     context.set_alpn_protocols(["http/1.1"])
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
     return context
