@@ -85,7 +85,7 @@ class Client:
     def __init__(
         self, endpoint: str, signer: Signer, timeout: float = 60, tls: ssl.SSLContext | None = None
     ) -> None:
-        self.signer = signer
+        self.signer, self.tls = signer, tls
         host = urlsplit(endpoint).netloc
         self.connection = (
             http.client.HTTPConnection(host, timeout=timeout)

@@ -61,6 +61,8 @@ def test_a_small_run_prints_both_tables_and_leaves_nothing(tmp_path, capsys):
     compare.main([f"--garage={peer}", "--rounds=1", "--scale=0.01", f"--directory={tmp_path}"])
     output = capsys.readouterr().out
     assert "| One node | Garage Lite | Garage |" in output
+    assert re.search(r"GET of 8 MiB over HTTPS, MB/s \| \d\S* \S+ \| – \|", output)
+    assert output.count("| sequential PUT of 20 KB, requests/s |") == 2
     one, three = re.findall(r"peak memory, MiB \| (\d+) \S+ \| \d+ ", output)
     assert 40 < int(one) < 128 < int(three)
     assert list(tmp_path.iterdir()) == [peer]

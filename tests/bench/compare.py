@@ -4,7 +4,8 @@
 
 Either peer may be left out. In each round, every server starts empty and gets the same loads. The
 order of the servers changes from round to round. The tables have the median of the rounds, and the
-lowest and the highest value. MinIO runs only as one node.
+lowest and the highest value. MinIO runs only as one node. HTTPS is measured on one node, and not
+for Garage, which needs a proxy for it.
 
 Run it on an idle machine, with 4 GB of memory and 7 GB of free disk space.
 """
@@ -63,7 +64,10 @@ def table(title: str, results: Results) -> str:
     """Return a Markdown table with one column for each server."""
     lines = [f"| {title} | {' | '.join(results)} |", "|---" * (len(results) + 1) + "|"]
     for figure in next(iter(results.values()))[0]:
-        cells = (median_and_range([each[figure] for each in runs]) for runs in results.values())
+        cells = (
+            median_and_range([each[figure] for each in runs]) if figure in runs[0] else "–"
+            for runs in results.values()
+        )
         lines.append(f"| {figure} | {' | '.join(cells)} |")
     return "\n".join(lines)
 
@@ -109,10 +113,13 @@ def main(arguments: Sequence[str] | None = None) -> None:
     for name, command in programs.items():
         if command:
             print(f"{name}: {version_of(name, command)}")
-    print(f"Rounds: {asked.rounds}. Times are CPU time. Each cell is: median (lowest–highest).")
+    print(f"Rounds: {asked.rounds}. Each cell is: median (lowest–highest).")
+    print("Times are CPU time. MB/s and requests/s are by the clock.")
     for count in [asked.nodes] if asked.nodes else TITLES:
         starts: dict[str, Start] = {
-            name: partial(servers.garage, programs[name], count)
+            name: partial(
+                servers.garage, programs[name], count, has_tls=name != "Garage" and count == 1
+            )
             for name in ("Garage Lite", "Garage")
             if programs[name]
         }

@@ -36,14 +36,16 @@ def signed(client: Client, method: str, key: str, size: int = 0, query: str = ""
 
 
 def send(client: Client, connections: int, requests: list[Request]) -> list[int]:
-    return drive((client.connection.host, client.connection.port), connections, requests)
+    return drive(
+        (client.connection.host, client.connection.port), connections, requests, client.tls
+    )
 
 
 class Round:
     """One pass through all loads on a new server. `scale` multiplies the numbers of requests."""
 
     def __init__(self, server: Server, scale: float) -> None:
-        self.client, self.processes = server
+        self.client, self.processes, self._with_tls = server
         self.scale = scale
         self.figures: dict[str, float] = {}
 
@@ -60,24 +62,42 @@ class Round:
         before = disk_flushes()
         keys = self._small_objects(200, self._scaled(1000), connections=8)
         flushes = (disk_flushes() - before) / len(keys)
-        self._large_object(parts=self._scaled(32))
+        self._sequential_client()
+        self._large_object()
+        self._multipart_upload(parts=self._scaled(32))
         self._uploads_at_once(self._scaled(100))
-        return self.figures | {
+        self.figures |= {
             "disk flushes for a PUT of 200 KB": flushes,
             "memory after the start, MiB": idle_mib,
             "peak memory, MiB": self.processes.memory_mib("VmHWM"),
         }
+        if self._with_tls is not None:
+            self.client.close()
+            self.client, self.processes, _ = self._with_tls()
+            self._wait_until_quiet()
+            with self.client:
+                self._sequential_client(" over HTTPS")
+                self._large_object(" over HTTPS")
+        return self.figures
 
     def _scaled(self, count: int) -> int:
         return math.ceil(count * self.scale)
 
     @contextlib.contextmanager
     def _cpu_time(self, name: str, divisor: float) -> Iterator[None]:
-        """Record a load's CPU time, with the work that goes on after its last response."""
+        """Record a load's CPU time, with the work that goes on after its last response.
+
+        A large transfer and a sequential client also get their speed until that response.
+        """
         self.client.close()  # The server may have closed an idle connection.
-        before = self.processes.cpu_seconds()
+        before, began = self.processes.cpu_seconds(), time.monotonic()
         yield
+        speed = divisor / (time.monotonic() - began)
         self.figures[name] = (self._wait_until_quiet() - before) / divisor
+        if name.endswith("s/GB"):
+            self.figures[name.replace("s/GB", "MB/s")] = speed * 1e3
+        elif name.startswith("sequential"):
+            self.figures[name.replace("µs", "requests/s")] = speed * 1e6
 
     def _wait_until_quiet(self) -> float:
         """Return the server's CPU time at the moment when it became quiet."""
@@ -120,13 +140,22 @@ class Round:
                 return
             query = f"continuation-token={quote(token[1], safe='')}&list-type=2"
 
-    def _large_object(self, parts: int) -> None:
-        size = parts * PART_BYTES
+    def _sequential_client(self, how: str = "") -> None:
+        folder = os.urandom(4).hex()
+        keys = [f"{folder}/{number}" for number in range(self._scaled(500))]
+        for method in ("PUT", "GET"):
+            self._requests(f"sequential {method} of 20 KB{how}, µs", method, keys, 20_000, 1)
+
+    def _large_object(self, how: str = "") -> None:
+        size, key = self._scaled(32) * PART_BYTES, os.urandom(4).hex()
         for method, sent in (("PUT", size), ("GET", 0)):
-            requests = [signed(self.client, method, "large", sent)]
-            with self._cpu_time(f"{method} of {size // MIB} MiB, s/GB", size / 1e9):
+            requests = [signed(self.client, method, key, sent)]
+            with self._cpu_time(f"{method} of {size // MIB} MiB{how}, s/GB", size / 1e9):
                 sizes = send(self.client, 1, requests)
         assert sizes == [size]
+
+    def _multipart_upload(self, parts: int) -> None:
+        size = parts * PART_BYTES
         upload = f"uploadId={quote(self.client.begin_upload(BUCKET, 'parts'), safe='')}"
         requests = [
             signed(self.client, "PUT", "parts", PART_BYTES, f"partNumber={number}&{upload}")

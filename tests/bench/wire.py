@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import selectors
 import socket
+import ssl
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -38,9 +39,11 @@ def request(method: str, target: str, headers: dict[str, str], body: bytes = b""
 class _Connection:
     """A socket that sends requests one at a time."""
 
-    def __init__(self, address: tuple[str, int]) -> None:
+    def __init__(self, address: tuple[str, int], tls: ssl.SSLContext | None) -> None:
         self.socket = socket.create_connection(address)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=address[0])
         self.socket.setblocking(False)
         self.current: Request | None = None
         self.unsent: list[memoryview] = []
@@ -61,7 +64,7 @@ class _Connection:
         while self.unsent:
             try:
                 sent = self.socket.send(self.unsent[0][:SEND_BYTES])
-            except BlockingIOError:
+            except (BlockingIOError, ssl.SSLWantWriteError):
                 return False
             rest = self.unsent[0][sent:]
             self.unsent[:1] = [rest] if rest else []
@@ -69,7 +72,12 @@ class _Connection:
 
     def receive(self, buffer: memoryview) -> int | None:
         """Read the available bytes. Return the size of the body once it is complete."""
-        count = self.socket.recv_into(buffer)
+        try:
+            count = self.socket.recv_into(buffer)
+        except ssl.SSLWantReadError:
+            return None
+        # A server without TCP_NODELAY would wait 40 ms for a delayed acknowledgement.
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         if count == 0:
             raise BadAnswer(f"connection closed: {self.current and self.current.head[:80]!r}")
         if self.missing is None:
@@ -91,7 +99,12 @@ class _Connection:
         return self.length
 
 
-def drive(address: tuple[str, int], connections: int, requests: Iterable[Request]) -> list[int]:
+def drive(
+    address: tuple[str, int],
+    connections: int,
+    requests: Iterable[Request],
+    tls: ssl.SSLContext | None = None,
+) -> list[int]:
     """Send all requests over keep-alive connections, and return the size of each response's body.
 
     Raises BadAnswer or OSError.
@@ -113,7 +126,7 @@ def drive(address: tuple[str, int], connections: int, requests: Iterable[Request
 
         try:
             for _ in range(connections):
-                opened.append(_Connection(address))
+                opened.append(_Connection(address, tls))
                 selector.register(opened[-1].socket, selectors.EVENT_READ, opened[-1])
             busy = sum(begin_next(connection) for connection in opened)
             while busy:
