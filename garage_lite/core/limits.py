@@ -196,13 +196,15 @@ MEMORY_KEPT: Final = 88 * MIB
 """Memory use above which the allocator returns freed memory to the operating system."""
 MEMORY_TIGHT: Final = 104 * MIB
 """Memory use above which it does so at every check. Neither figure includes mapped files."""
+MEMORY_SHORT: Final = 92 * MIB
+"""Memory use above which a backup holds one pack at a time, to leave room for transfers."""
 MEMORY_GARBAGE: Final = 8 * MIB
 """Growth above MEMORY_KEPT after which unreachable reference cycles are collected at once."""
 MEMORY_BASE: Final = 73 * MIB
 """The interpreter, libraries and server, as measured after a login and a backup on a node run from
 source: 62 MiB of anonymous memory and 11 MiB of mapped files."""
-MEMORY_CONNECTIONS: Final = 7 * MIB
-"""A hundred transfers, each with its state and the chunk that it has yet to account for."""
+MEMORY_CONNECTIONS: Final = 8 * MIB
+"""A hundred transfers over TLS, each with its state and the chunk it has yet to account for."""
 MEMORY_BODY_BUFFERS: Final = 20 * MIB
 """Blocks being received from or sent to clients, in total. Backups and slow hashes borrow it."""
 MEMORY_ROW_CACHE: Final = 256 * KIB
@@ -284,10 +286,9 @@ BACKUP_SQLITE_BYTES: Final = 3 * BACKUP_SCRATCH_BYTES + BACKUP_CACHE_BYTES + 512
 """Above this for all jobs together, SQLite reuses its pages instead of adding any."""
 BACKUP_SNAPSHOT_CACHE_BYTES: Final = 512 * KIB
 """Each of the two caches of a run's snapshot."""
-BACKUP_BORROWED_BYTES: Final = 12 * MIB
-BODY_BYTES_KEPT: Final = 8 * MIB
-"""A job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. With less of it, a
-hundred uploads at once store shorter blocks."""
+BACKUP_BORROWED_BYTES: Final = 16 * MIB
+BODY_BYTES_KEPT: Final = 4 * MIB
+"""A job borrows from `MEMORY_BODY_BUFFERS`, which keeps at least this much. Uploads then wait."""
 MEMORY_BACKUP: Final = (
     BACKUP_PACKS_IN_MEMORY * BACKUP_PACK_FILL_BYTES
     + BACKUP_BLOCK_BYTES // 2

@@ -37,6 +37,7 @@ from garage_lite.core.limits import (
     KIB,
     MEMORY_GARBAGE,
     MEMORY_KEPT,
+    MEMORY_SHORT,
     MEMORY_SMALL_BLOCKS,
     MEMORY_TIGHT,
 )
@@ -68,6 +69,7 @@ from garage_lite.server.volumes import (
 )
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.backup.host import Host, is_trial_restore
+from garage_lite.services.backup.repository.buffers import BUFFERS
 from garage_lite.system import (
     SystemClock,
     SystemEntropy,
@@ -376,17 +378,19 @@ async def _bounded_heap() -> AsyncIterator[None]:
     If that is not enough, run the cyclic garbage collector, which pauses all threads. Its own
     schedule counts objects, but each failed request may leave a few megabytes in a cycle. Both
     steps are repeated at long intervals, or as soon as memory has grown by MEMORY_GARBAGE. Above
-    MEMORY_TIGHT, the first step is never delayed.
+    MEMORY_TIGHT, the first step is never delayed, and memory is checked more often.
     """
 
     async def refresh() -> None:
         loop = asyncio.get_running_loop()
         trim_at = collect_at = 0.0
-        ceiling = MEMORY_KEPT
+        ceiling, used = MEMORY_KEPT, 0
         while True:
-            await asyncio.sleep(HEAP_SECONDS)
+            await asyncio.sleep(HEAP_SECONDS / 4 if used > MEMORY_TIGHT else HEAP_SECONDS)
             used = anonymous_bytes()
-            let_blocks_grow_heap(used <= MEMORY_KEPT)
+            # A trimmed heap is larger than `used` shows, so a backup must not add to it.
+            let_blocks_grow_heap(used <= MEMORY_KEPT and not (trim_at and BUFFERS.used_bytes))
+            BUFFERS.is_memory_short = used > MEMORY_SHORT
             if used <= MEMORY_KEPT:
                 ceiling = min(ceiling, MEMORY_KEPT + MEMORY_GARBAGE)
             may_wait = used <= min(ceiling, MEMORY_TIGHT) and loop.time() < trim_at
@@ -397,12 +401,14 @@ async def _bounded_heap() -> AsyncIterator[None]:
             used = anonymous_bytes()
             if used > ceiling or (used > MEMORY_KEPT and loop.time() >= collect_at):
                 gc.collect()
+                await asyncio.to_thread(release_program_pages)
                 await asyncio.to_thread(give_back_free_memory)
                 collect_at = loop.time() + COLLECT_SECONDS
                 ceiling = max(anonymous_bytes() + MEMORY_GARBAGE, MEMORY_KEPT)
 
     async with in_background(refresh()):
         yield
+    BUFFERS.is_memory_short = False
 
 
 def mesh_settings(config: Config) -> MeshSettings:

@@ -1,11 +1,11 @@
 """Measures a node's peak memory, mapped files included, while loads are added to each other.
 
-    python -m tests.bench.household DIRECTORY 500000
+    python -m tests.bench.household DIRECTORY 100000
     python -m tests.bench.memory DIRECTORY [--tls]
 
 It runs on a copy. Reads and small writes first fill the caches and the memtable. A backup then runs
-during all later loads, with a limit on its bandwidth that keeps its buffers full. The exit code is
-1 if the node exceeds its budget.
+during all later loads, with a limit on its bandwidth that keeps its buffers full. It copies the
+large files first, and is not awaited. The exit code is 1 if the node exceeds its budget.
 """
 
 from __future__ import annotations
@@ -22,7 +22,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from itertools import chain
 from pathlib import Path
 
 from garage_lite.core.limits import MEMORY_BYTES, MIB
@@ -95,11 +94,16 @@ def together(
 
 
 def start_backup(node: NodeProcess, bandwidth: str) -> None:
-    """Schedule an encrypted backup, and wait until it has written a full pack of data."""
+    """Schedule an encrypted backup, which begins at once."""
     folder = node.directory / "backup"
     folder.mkdir()
     settings = {"encrypt": True, "passphrase": "a passphrase for this load", "bandwidth": bandwidth}
     node.asked("SetBackupSchedule", {"destination": str(folder), **settings})
+
+
+def await_full_pack(node: NodeProcess) -> None:
+    """Wait until the backup has read the metadata, and written a full pack of data."""
+    folder = node.directory / "backup"
 
     def is_full(path: Path) -> bool:
         with contextlib.suppress(FileNotFoundError):  # It was a temporary name.
@@ -132,6 +136,7 @@ def loads(node: Household, connect: Connect, mebibytes: int, reads: int) -> Iter
     """Run each load, and then yield its name."""
     uploads = transfers(put_large, connect, TRANSFERS, mebibytes)
     downloads = transfers(get_large, connect, TRANSFERS, mebibytes)
+    encrypted = transfers(partial(put_large, extra=_customer_key()), connect, TRANSFERS, mebibytes)
     console, objects = node.console(), f"/api/objects/{node.bucket_id}"
     console.get(objects)
     yield "a login"
@@ -140,6 +145,9 @@ def loads(node: Household, connect: Connect, mebibytes: int, reads: int) -> Iter
     together(uploads)
     yield "100 uploads"
     start_backup(node, "1M")
+    together(encrypted)
+    yield "the start of a backup and 100 uploads with SSE-C"
+    await_full_pack(node)
     yield "a first backup"
     together(uploads)
     yield "the backup and 100 uploads"
@@ -152,12 +160,7 @@ def loads(node: Household, connect: Connect, mebibytes: int, reads: int) -> Iter
     yield "the backup, 20 uploads, a zip archive, and small reads and writes"
     together([partial(list_versions, connect)] * TRANSFERS)
     yield "the backup and 100 listings"
-    assert_backup_runs(node)
-
-
-def encrypted_load(node: Household, connect: Connect, mebibytes: int) -> Iterator[str]:
-    """Follows `loads`. It can exceed the budget, as the manual says."""
-    together(transfers(partial(put_large, extra=_customer_key()), connect, TRANSFERS, mebibytes))
+    together(encrypted)
     yield "the backup and 100 uploads with SSE-C"
     assert_backup_runs(node)
 
@@ -171,14 +174,16 @@ def peaks(node: NodeProcess, running: Iterator[str]) -> Iterator[tuple[str, floa
         processes.forget_peak()
 
 
-def start(node: Household, *, with_tls: bool) -> Connect:
+def start(node: Household, *, with_tls: bool, sections: Sequence[str] = ("s3_api",)) -> Connect:
     """Start the node, and return a function that makes a client of its S3 API."""
-    trust, plain = None, node.config.read_text()
+    trust, text = None, node.config.read_text()
     if with_tls:
         certificate, key = make_certificate(node.directory, "node")
         trust = ssl.create_default_context(cafile=certificate)
-        tls = f'[s3_api]\ntls_certificate = "{certificate}"\ntls_key = "{key}"\n'
-        node.config.write_text(plain.replace("[s3_api]\n", tls))
+        tls = f'tls_certificate = "{certificate}"\ntls_key = "{key}"\n'
+        for section in sections:
+            text = text.replace(f"[{section}]\n", f"[{section}]\n{tls}")
+        node.config.write_text(text)
     connect = partial(node.s3_client, node.key, timeout=WAIT_SECONDS, tls=trust)
 
     def answers() -> bool:
@@ -186,6 +191,7 @@ def start(node: Household, *, with_tls: bool) -> Connect:
             return client.call("HEAD", BUCKET).status == 200
         return False
 
+    node.environment["NEW_PACKS_FIRST"] = "1"
     node.launch()
     until(answers, WAIT_SECONDS, process=node.process, log=node.log_tail)
     return connect
@@ -201,8 +207,7 @@ def main() -> int:
     asked, most = parser.parse_args(), 0.0
     with stopped_copy(asked.directory, asked.port) as node:
         connect, cpu = start(node, with_tls=asked.tls), 0.0
-        plain = loads(node, connect, asked.mebibytes, asked.reads)
-        for name, peak in peaks(node, chain(plain, encrypted_load(node, connect, asked.mebibytes))):
+        for name, peak in peaks(node, loads(node, connect, asked.mebibytes, asked.reads)):
             before, cpu, most = cpu, node.cpu_seconds(), max(most, peak)
             print(f"{peak:6.1f} MiB {cpu - before:6.1f} CPU-s  {name}", flush=True)
     return int(most > MEMORY_BYTES / MIB)

@@ -56,13 +56,18 @@ class Processes:
                 Path(f"/proc/{pid}/clear_refs").write_text("5")
 
 
+def main_thread_seconds(pid: int) -> float:
+    """Return the CPU time of a process's first thread, which runs a node's event loop."""
+    return sum(map(int, _stat(f"{pid}/task/{pid}")[11:13])) / TICKS_PER_SECOND
+
+
 def _mib(name: str, status: str) -> float:
     """Return a field from the text of /proc/PID/status in MiB, or 0 if it is missing."""
     found = re.search(rf"{name}:\s+(\d+) kB", status)
     return int(found[1]) / 1024 if found else 0.0
 
 
-def _stat(pid: int) -> list[str]:
+def _stat(pid: int | str) -> list[str]:
     """Return the fields of /proc/PID/stat, starting with the state."""
     return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
 

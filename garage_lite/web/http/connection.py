@@ -14,15 +14,18 @@ expected behaviour.
 from __future__ import annotations
 
 import asyncio
-from asyncio import selector_events
+import ssl
+from asyncio import selector_events, sslproto
 from collections.abc import Callable
 from typing import Any, Final
+from weakref import ref
 
 from aiohttp import EMPTY_PAYLOAD, StreamReader
 from aiohttp.http import RawRequestMessage
 
 from garage_lite.core.errors import IncompleteBody
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.store.objects.memory_budget import Reservation, task_reservation
 from garage_lite.web.http.limits import (
     HEAD_BYTES_MAX,
     HEADER_SECONDS_MAX,
@@ -47,8 +50,10 @@ _SHRINK_FACTOR: Final = 2
 RECEIVE_TOGETHER_BYTES: Final = MIB
 """Receive size shared by all requests in flight. It applies while each share exceeds the
 default."""
-_TLS_GROWTH_DIVISOR: Final = 8
-"""A TLS receive grows only to this fraction (1/n) of the body so far."""
+RESERVED_RECEIVE_BYTES_MAX: Final = 256 * KIB
+"""The maximum under heavy load, for a body whose reader has reserved the memory."""
+_TLS_RECORD_BYTES: Final = 16 * KIB + 64
+"""A full record with its header and tag."""
 AWAITED_BODY_BYTES_MAX: Final = 32 * KIB
 """A body up to this size fits the read buffer, and may be awaited for `BODY_WAIT_SECONDS`."""
 BODY_WAIT_SECONDS: Final = 0.005
@@ -64,7 +69,7 @@ class StrictConnection(BoundedConnection):
     accepts, and at most two requests are queued. The receive size for bodies follows the load.
     """
 
-    __slots__ = ("_body", "_body_bytes", "_full", "_head_bytes")
+    __slots__ = ("_body", "_body_bytes", "_full", "_head_bytes", "_memory", "_read_socket", "_tls")
 
     def __init__(self, server: BoundedServer, **settings: Any) -> None:
         super().__init__(server, **settings)
@@ -78,6 +83,10 @@ class StrictConnection(BoundedConnection):
         """Bytes received since the parser last produced a request or body data."""
         self._full = False
         """Whether the body buffer was full at the last check."""
+        self._memory: ref[Reservation] | None = None
+        """The reservation of the task that reads the body."""
+        self._read_socket: Any = None
+        self._tls: Any = None
 
     @property
     def is_idle(self) -> bool:
@@ -93,8 +102,26 @@ class StrictConnection(BoundedConnection):
             return self.is_stalled(now)
         return not self._request_count or (self.is_idle and not self._messages)
 
+    def handshake_started(self, tls: asyncio.BaseProtocol) -> None:
+        """Receive little until the request is known. All connections can use one buffer, because
+        the bytes are copied out at once."""
+        if isinstance(tls, sslproto.SSLProtocol):
+            shared = self._server.tls_buffer
+            vars(tls).update(_ssl_buffer=shared, _ssl_buffer_view=shared[:_READ_AHEAD_BYTES])
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        if tls := getattr(transport, "_ssl_protocol", None):
+            tls._ssl_buffer_view = self._server.tls_buffer
+            self._tls, tls.get_buffer, tls.buffer_updated = tls, self._tls_buffer, self._decrypt
+
     def connection_lost(self, exc: BaseException | None) -> None:
-        self._body = EMPTY_PAYLOAD
+        # asyncio's objects wait for the garbage collector, and must not keep this one until then.
+        if self._read_socket:
+            self._read_socket.__self__._read_ready_cb = None
+        if self._tls:
+            del self._tls.get_buffer, self._tls.buffer_updated
+        self._body, self._read_socket, self._tls = EMPTY_PAYLOAD, None, None
         super().connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
@@ -130,35 +157,58 @@ class StrictConnection(BoundedConnection):
         else:
             length = message.headers.get("Content-Length", "").lstrip("0")
             self._body, self._body_bytes = body, int(length or 0)
+            transport: Any = self.transport
+            if transport and not (self._tls or self._read_socket):
+                self._read_socket = transport._read_ready_cb
+                transport._read_ready_cb = self._receive
 
-    def _adjust_receive_size(self, *, is_awaited: bool = True) -> None:
-        """Set the receive size for a body: larger under light load, smaller under heavy load.
+    def _receive(self) -> None:
+        self._read_socket.__self__.max_size = self._receive_size(_READ_AHEAD_BYTES)
+        self._read_socket()
+
+    def _tls_buffer(self, hint: int) -> memoryview:
+        is_paused = self._tls._app_reading_paused
+        size = _READ_AHEAD_BYTES if is_paused else self._receive_size(_TLS_RECORD_BYTES)
+        return self._server.tls_buffer[:size]
+
+    def _decrypt(self, count: int) -> None:
+        """Give OpenSSL one record at a time, because its input buffer never shrinks."""
+        tls = self._tls
+        if count > _TLS_RECORD_BYTES and tls._state is sslproto.SSLProtocolState.WRAPPED:
+            rest, parts, count = self._server.tls_buffer[:count], [], 0
+            while (pending := tls._incoming.pending) or rest:
+                rest = rest[tls._incoming.write(rest[: max(0, _TLS_RECORD_BYTES - pending)]) :]
+                try:
+                    parts.append(tls._sslobj.read(_TLS_RECORD_BYTES))
+                except ssl.SSLWantReadError:
+                    continue
+                if not parts[-1]:
+                    break  # The client has closed, which asyncio finds below.
+            self.data_received(b"".join(parts))
+        sslproto.SSLProtocol.buffer_updated(tls, count)
+
+    def _receive_size(self, read_ahead: int) -> int:
+        """Return how much to receive now: more under light load, or if the memory is reserved.
 
         asyncio allocates the full size before it knows how much data has arrived. On the other
         hand, each receive has a fixed cost, which at 64 KiB is a tenth of the total cost of a large
         upload.
         """
-        transport: Any = self.transport
-        if transport is None:
-            return
+        body, share, default = self._body, self._share, _default_receive_size()
+        if share <= default and not (body.is_eof() or body._high_water or body._waiter):
+            # The reader waits for memory or for the disk. Reading resumes when it takes this.
+            return read_ahead
         # Do not read far past the body: that data is parsed before it can be rejected.
         expected = min(self.body_bytes_left, BODY_RECEIVE_BYTES_MAX)
-        if not self._body_bytes and not self._body.is_eof():
-            expected = min(self._body.total_bytes, CHUNKED_RECEIVE_BYTES_MAX)
-        share, default = self._share if is_awaited else 0, _default_receive_size()
-        smallest = BODY_RECEIVE_BYTES_MIN if is_awaited else _READ_AHEAD_BYTES
-        tls = getattr(transport, "_ssl_protocol", None)
-        if tls is None:
-            least = min(default, max(_SHRINK_FACTOR * share, smallest))
-            transport.max_size = max(least, min(share, max(default, expected)))
-        else:
-            # asyncio copies the received bytes out at once, so all connections can use one buffer.
-            # If these private names change, the connection keeps its own buffer.
-            tls._ssl_buffer = shared = self._server.tls_buffer
-            # OpenSSL's input buffer never shrinks, so only a body that moves gets larger receives.
-            wanted = min(share, expected, self._body.total_bytes // _TLS_GROWTH_DIVISOR)
-            least = min(tls.max_size, max(_SHRINK_FACTOR * share, smallest))
-            tls._ssl_buffer_view = shared[: max(least, wanted)]
+        if not self._body_bytes and not body.is_eof():
+            expected = min(body.total_bytes, CHUNKED_RECEIVE_BYTES_MAX)
+        least = min(default, max(_SHRINK_FACTOR * share, BODY_RECEIVE_BYTES_MIN))
+        least -= least % BODY_RECEIVE_BYTES_MIN  # A little more can complete another TLS record.
+        if expected and body._waiter and self._memory and (memory := self._memory()):
+            # The piece that ends a block stays small, because it waits for the next one's memory.
+            reserved = memory.reserved - memory.used - _TLS_RECORD_BYTES
+            share = max(share, min(reserved, RESERVED_RECEIVE_BYTES_MAX))
+        return max(least, min(share, max(default, expected)))
 
     @property
     def _share(self) -> int:
@@ -184,21 +234,11 @@ class StrictConnection(BoundedConnection):
         aiohttp calls this and reruns the parser for every chunk consumed from a body, which is
         wasted work in those cases.
         """
-        self._full = False
+        self._full, self._memory = False, task_reservation.get()
         if self._reading_paused:
             super().resume_reading(resume_parser and not self._is_inside_body)
-            if self._share <= _default_receive_size():
-                self._loop.call_soon(self._limit_read_ahead)
-
-    def _limit_read_ahead(self) -> None:
-        """Under heavy load, receive little for a reader that has not asked for more.
-
-        It waits for memory or for the disk, and a hundred full buffers would take 4 MiB. Reading
-        resumes when it takes that little.
-        """
-        if not self._body.is_eof():
-            self._body._high_water = 0
-            self._adjust_receive_size(is_awaited=self._body._waiter is not None)
+        if not self._body.is_eof() and self._share <= _default_receive_size():
+            self._body._high_water = 0  # A hundred full buffers would take 4 MiB.
 
     @property
     def _is_inside_body(self) -> bool:
@@ -225,10 +265,6 @@ class ConsoleConnection(StrictConnection):
     @property
     def _in_flight(self) -> int:
         return self._count_requests()
-
-    def data_received(self, data: bytes) -> None:
-        super().data_received(data)
-        self._adjust_receive_size()
 
 
 class HttpConnection(StrictConnection):
@@ -261,7 +297,6 @@ class HttpConnection(StrictConnection):
         waiter = self._waiter
         if waiter is None or waiter.done() or self._messages:
             super().data_received(data)
-            self._adjust_receive_size()
             return
         # Hide the waiter, so that aiohttp queues the parsed requests without waking its loop.
         self._waiter = None
@@ -297,7 +332,6 @@ class HttpConnection(StrictConnection):
                 )
                 return
         if self._waiter is not None:
-            self._adjust_receive_size()
             self._waiter.set_result(None)
 
     def _stop_awaiting_body(self) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-from asyncio import selector_events
+from asyncio import selector_events, sslproto
 from functools import cache
 from typing import Final
 
@@ -41,6 +41,11 @@ HANDLER_ATTRIBUTES: Final = (
     "_waiter",
 )
 """The attributes of aiohttp's RequestHandler that connection.py reads or writes."""
+ASYNCIO_ATTRIBUTES: Final = {
+    (selector_events, "_SelectorSocketTransport"): "_read_ready_cb",
+    (sslproto, "SSLProtocol"): "_app_reading_paused _incoming _ssl_buffer_view _sslobj _state",
+}
+"""The same for asyncio. These classes need a socket, so their constructors are inspected."""
 
 METHODS: Final[dict[type, dict[str, tuple[str, ...]]]] = {
     web.RequestHandler: {
@@ -97,6 +102,9 @@ def changed_names() -> list[str]:
     transport = getattr(selector_events, "_SelectorTransport", None)
     if not isinstance(getattr(transport, "max_size", None), int):
         changed.append("_SelectorTransport.max_size")
+    for (module, kind), names in ASYNCIO_ATTRIBUTES.items():
+        found = getattr(module, kind, asyncio.Transport).__init__.__code__.co_names
+        changed += [f"{kind}.{name}" for name in names.split() if name not in found]
     return changed
 
 

@@ -32,10 +32,9 @@ HEADER_SECONDS_MAX: Final = 20
 WRITE_BUFFER_BYTES: Final = 16 * KIB
 """Writing a response pauses above this size. The kernel's socket buffer keeps the link busy."""
 TLS_BUFFER_BYTES: Final = 256 * KIB
-"""Maximum bytes per receive on a TLS connection. OpenSSL's input buffer grows to the largest
-receive, and does not shrink while the connection is open."""
-TLS_UNREAD_BYTES_MAX: Final = 16 * KIB
-"""While a body is not being read, the socket is paused above this many undecrypted bytes. asyncio's
+"""Maximum bytes per receive on a TLS connection."""
+TLS_UNREAD_BYTES_MAX: Final = 4 * KIB
+"""While a body is not being read, the socket is paused at this many undecrypted bytes. asyncio's
 default is 256 KiB for each connection."""
 STALLED_SECONDS: Final = 5.0
 _FILE_LIMIT_DIVISOR: Final = 8
@@ -173,6 +172,9 @@ class BoundedConnection(web.RequestHandler):
         """Return whether the client has neither sent nor read anything for STALLED_SECONDS."""
         return now - self.heard_at >= STALLED_SECONDS
 
+    def handshake_started(self, tls: asyncio.BaseProtocol) -> None:
+        """Called with asyncio's protocol for TLS, before that receives anything."""
+
     def request_started(self, body: StreamReader) -> None:
         """Called by the server's handler before it serves a request."""
         self.clear_deadline()
@@ -251,6 +253,8 @@ class _TlsHandshake(asyncio.Protocol):
     async def _handshake(self, raw: asyncio.Transport) -> None:
         secured = None
         if not raw.is_closing():
+            started = self._connection.handshake_started
+            self._server.loop.call_soon(lambda: started(raw.get_protocol()))
             with suppress(OSError):  # any client can fail a handshake; asyncio closes the socket
                 secured = await self._server.loop.start_tls(
                     raw,

@@ -440,9 +440,9 @@ async def test_a_body_is_taken_in_bigger_pieces_where_few_come(
     class SizeRecordingConnection(http_connection.HttpConnection):
         def data_received(self, data: bytes) -> None:
             super().data_received(data)
-            transport: Any = self.transport
-            sizes.append(transport.max_size)
+            sizes.append(self._receive_size(0))
 
+    monkeypatch.setattr(http_connection, "RESERVED_RECEIVE_BYTES_MAX", 0)
     monkeypatch.setattr(http_connection, "RECEIVE_TOGETHER_BYTES", together)
     monkeypatch.setattr(http_server, "HttpConnection", SizeRecordingConnection)
     usual = selector_events._SelectorTransport.max_size // 2  # type: ignore[attr-defined]

@@ -19,6 +19,7 @@ from botocore.config import Config
 from garage_lite.core.errors import ConfigError
 from garage_lite.server.main import RECEIVE_BYTES, TLS_RECEIVE_BYTES
 from garage_lite.web.http import internals, tls
+from garage_lite.web.http.connection import StrictConnection
 from garage_lite.web.http.limits import TLS_BUFFER_BYTES
 from garage_lite.web.http.server import HttpListener
 from garage_lite.web.http.tls import Certificate, watch_certificates
@@ -110,13 +111,13 @@ async def test_concurrent_uploads_do_not_mix_in_the_shared_receive_buffer(
 ) -> None:
     monkeypatch.setattr(sslproto.SSLProtocol, "max_size", TLS_RECEIVE_BYTES)
     monkeypatch.setattr(selector_events._SelectorTransport, "max_size", RECEIVE_BYTES)
-    sizes, updated = [], sslproto.SSLProtocol.buffer_updated
+    sizes, updated = [0], StrictConnection._decrypt
 
     def recording(self: Any, count: int) -> None:
         sizes.append(count)
         updated(self, count)
 
-    monkeypatch.setattr(sslproto.SSLProtocol, "buffer_updated", recording)
+    monkeypatch.setattr(StrictConnection, "_decrypt", recording)
     context = ssl.create_default_context(cafile=pair[0])
 
     async def upload(number: int) -> tuple[str, bytes]:

@@ -43,7 +43,7 @@ _SPARE_ROWS: Final = 100
 """Rows requested from replicas beyond the page size, because some rows produce no entry."""
 _YIELD_ROWS: Final = 256
 """Rows processed before yielding to the event loop. This is less than a millisecond of work."""
-SCANS_MAX: Final = 8
+SCANS_MAX: Final = 4
 """Pages that a single node fills at once. Each takes about 1 MiB, and more would not be faster."""
 
 

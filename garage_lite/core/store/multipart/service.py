@@ -327,6 +327,7 @@ class Uploads:
             else:
                 while chunk := await body.read():
                     await writer.add(chunk)
+                    del chunk  # A stalled client must not keep it in memory.
                     if open_check.done():
                         open_check.result()
                 results = await writer.end()

@@ -7,8 +7,10 @@ since the hash functions release the GIL. This module knows nothing of how block
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Sequence
 from concurrent.futures import Executor
+from contextlib import nullcontext
 from typing import Final, NamedTuple
 
 from blake3 import blake3
@@ -25,6 +27,10 @@ PARALLEL_BYTES_MIN: Final = 512 * KIB
 """A smaller batch is hashed in one job, because waking more threads costs more than it saves."""
 PARALLEL_STREAMS_MAX: Final = 3
 """With more streams than this, one job per stream already occupies the cores of a small board."""
+_encrypting: Final = threading.Lock()
+"""Encryption copies a block outside the memory budget, so threads take turns."""
+_SEALED_PART_BYTES: Final = 60 * KIB
+"""Parts of this size fit the gaps that the plaintext leaves in the heap."""
 
 
 class PlainBlock(NamedTuple):
@@ -75,11 +81,17 @@ def hash_serially(
 
 
 def hash_block(parts: list[Buffer], offset: int, cipher: SseCipher | None) -> HashedBlock:
-    """Encrypt a block if requested, and hash it. BLAKE3's own threads are slower at this size."""
-    stored = parts
+    """Encrypt a block if requested, and hash it. BLAKE3's own threads are slower at this size.
+
+    Encryption empties `parts`.
+    """
     if cipher is not None:
-        stored = [cipher.encrypt(b"".join(parts), offset)]
+        with _encrypting if sum(map(len, parts)) > LOOP_BYTES_MAX else nullcontext():
+            sealed, step = cipher.encrypt_parts(parts, offset), _SEALED_PART_BYTES
+            parts.clear()
+            parts = [sealed[at : at + step] for at in range(0, len(sealed), step)]
+            del sealed
     name = blake3(max_threads=1)
-    for part in stored:
+    for part in parts:
         name.update(part)
-    return BlockHash(name.digest()), stored
+    return BlockHash(name.digest()), parts

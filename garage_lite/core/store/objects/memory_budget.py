@@ -23,8 +23,10 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from contextvars import ContextVar
 from itertools import accumulate
 from typing import Final, NamedTuple
+from weakref import ref
 
 RECLAIM_AFTER_S: Final = 0.5
 """How long a stream may spend on one block while other streams wait for memory."""
@@ -36,6 +38,9 @@ fraction of `reclaim_after_s`."""
 _TRIM_ITERATIONS: Final = 4
 """A stream whose bytes have arrived takes them within this many iterations of the event loop. On a
 busy node that is longer than the pause, and trimming it would lead to short blocks."""
+
+task_reservation: Final[ContextVar[ref[Reservation] | None]] = ContextVar("memory", default=None)
+"""The reservation that the current task is filling. Its connection may receive that much."""
 
 
 class _Waiter(NamedTuple):
@@ -56,8 +61,6 @@ class _Waiter(NamedTuple):
 class Reservation:
     """One stream's share of the budget. Created by `MemoryBudget.reservation`, and must be
     closed."""
-
-    __slots__ = ("_budget", "let_go", "moved_at", "reserved", "since", "used", "used_before")
 
     def __init__(self, budget: MemoryBudget, let_go: Callable[[], None]) -> None:
         self._budget = budget
@@ -83,6 +86,7 @@ class Reservation:
         capped to the budget.
         """
         self.touch()
+        task_reservation.set(ref(self))
         await self._budget.grant(self, chunk, max(chunk, room))
 
     async def acquire_again(self, size: int) -> None:

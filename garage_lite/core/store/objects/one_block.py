@@ -121,6 +121,7 @@ class BodyBuffer:
                 return False
             await self._memory.acquire(len(chunk), expected - self.size)
             self._add(chunk)
+            del chunk  # A stalled client must not keep it in memory.
         self.has_ended = True
         return self._writer is None
 
@@ -194,5 +195,6 @@ async def _put_stream(
             await writer.add(chunks.pop(0))
         while not has_ended and (chunk := await put.request.body.read()):
             await writer.add(chunk)
+            del chunk  # A stalled client must not keep it in memory.
         digests = await writer.end()
         return await put.commit(put.verified_version(writer.size, digests), writer.commit, above)

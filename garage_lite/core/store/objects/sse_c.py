@@ -35,16 +35,14 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from blake3 import blake3
-from nacl.bindings import (
-    crypto_aead_xchacha20poly1305_ietf_decrypt,
-    crypto_aead_xchacha20poly1305_ietf_encrypt,
-)
+from nacl._sodium import ffi, lib
+from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_decrypt
 from nacl.exceptions import CryptoError
 
 from garage_lite.core.errors import BlockCorrupt, InvalidArgument, NotAllowedHere
 from garage_lite.core.ids import VERSION_ID_BYTES, DataId
 from garage_lite.core.model.objects import Encryption
-from garage_lite.core.ports import Entropy
+from garage_lite.core.ports import Buffer, Entropy
 
 KEY_BYTES: Final = 32
 SALT_BYTES: Final = 32
@@ -55,6 +53,7 @@ _DATA_LABEL: Final = b"garage-lite sse-c data key 1"
 _VERIFIER_LABEL: Final = b"garage-lite sse-c verifier 1"
 _ETAG_LABEL: Final = b"garage-lite sse-c etag 1"
 _ETAG_BYTES: Final = 16
+_TAG_BYTES: Final = 16
 _ORIGIN_BYTES: Final = VERSION_ID_BYTES + 8
 
 
@@ -150,10 +149,17 @@ class SseCipher:
         self._key = blake3(_DATA_LABEL + encryption.salt + data, key=key.key).digest()
 
     def encrypt(self, plain: bytes, offset: int) -> bytes:
-        position = offset.to_bytes(8, "big")
-        sealed: bytes = crypto_aead_xchacha20poly1305_ietf_encrypt(
-            plain, self._data + position, position + bytes(16), self._key
+        return bytes(self.encrypt_parts([plain], offset))
+
+    def encrypt_parts(self, parts: Sequence[Buffer], offset: int) -> bytearray:
+        """Encrypt a block within one copy of it. PyNaCl's wrapper would need three."""
+        sealed, position = bytearray().join([*parts, bytes(_TAG_BYTES)]), offset.to_bytes(8, "big")
+        text, size = ffi.from_buffer(sealed), len(sealed) - _TAG_BYTES
+        extra, nonce = self._data + position, position + bytes(16)
+        status = lib.crypto_aead_xchacha20poly1305_ietf_encrypt(
+            text, ffi.NULL, text, size, extra, len(extra), ffi.NULL, nonce, self._key
         )
+        assert status == 0
         return sealed
 
     def decrypt(self, sealed: bytes, offset: int) -> bytes:
@@ -179,7 +185,7 @@ class _CopyCipher(SseCipher):
         self._origins = encryption.salt[SALT_BYTES:]
         self._content_key = key
 
-    def encrypt(self, plain: bytes, offset: int) -> bytes:
+    def encrypt_parts(self, parts: Sequence[Buffer], offset: int) -> bytearray:
         raise AssertionError("a copy that shares ciphertext is never written to")
 
     def decrypt(self, sealed: bytes, offset: int) -> bytes:

@@ -269,9 +269,13 @@ class DataWriter:
     async def add(self, chunk: Buffer) -> None:
         """Append a chunk, waiting while too much data is in flight. Raises any error from storing a
         block."""
-        await self._reservation.acquire(
-            len(chunk), self._storage.options.block_bytes - self._chunker.held
-        )
+        block_bytes = self._storage.options.block_bytes
+        room = block_bytes - self._chunker.held
+        if len(chunk) > room and self._reservation.try_acquire(room):
+            # Store this block first. It would otherwise keep its memory while the rest waits.
+            self.feed(memoryview(chunk)[:room])
+            chunk, room = memoryview(chunk)[room:], block_bytes
+        await self._reservation.acquire(len(chunk), room)
         self.feed(chunk)
         most = self._storage.options.blocks_in_flight
         await self._wait_below(most, commits=most)
@@ -567,7 +571,7 @@ class DataWriter:
 
     def _with_rows(self, batch: list[PlainBlock], hashed: list[HashedBlock]) -> list[NewBlock]:
         ends = [block.offset + block.size for block in batch]
-        batch.clear()  # frees the plaintext of encrypted blocks
+        batch.clear()
         return [
             NewBlock(name, parts, self._rows_of([BlockEntry(sum(map(len, parts)), name)], end))
             for (name, parts), end in zip(hashed, ends, strict=True)

@@ -603,7 +603,7 @@ class BlobWriter:
         if kind not in self._open:
             full = pack.TARGET_BYTES[kind]
             while len(self._writing) >= BACKUP_PACKS_IN_MEMORY or (
-                self._writing and BUFFERS.room_for(self) < full
+                self._writing and (BUFFERS.is_memory_short or BUFFERS.room_for(self) < full)
             ):
                 await self._wait_for_oldest()
             if is_hashing():

@@ -20,6 +20,8 @@ class Buffers:
     def __init__(self) -> None:
         self._held: WeakKeyDictionary[object, int] = WeakKeyDictionary()
         self._writers: WeakSet[object] = WeakSet()
+        self.is_memory_short = False
+        """While this is set, a writer begins no pack before its previous one is written."""
 
     @property
     def used_bytes(self) -> int:

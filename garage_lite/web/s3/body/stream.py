@@ -12,7 +12,6 @@ from typing import Final, Protocol
 
 from garage_lite.core.errors import BodyTooLarge, IncompleteBody, TooBusy
 from garage_lite.core.limits import (
-    BLOCK_BYTES,
     DOCUMENT_FREE_BYTES,
     DOCUMENTS_BYTES_MAX,
     KIB,
@@ -71,8 +70,6 @@ class RequestBody:
         self._decoder = decoder
         self._send_continue: Callable[[], None] | None = send_continue
         self._received = 0
-        self._rest = b""
-        """Decoded content that `read` has not returned yet."""
         self._waiting_since: float | None = None
         self._idle_timer: asyncio.TimerHandle | None = None
 
@@ -87,20 +84,13 @@ class RequestBody:
             data = await self._receive()
             self._count(data)
             return data
-        while not self._rest:
-            data = await self._receive()
-            if not data:
-                self._decoder.finish()
-                return b""
+        while data := await self._receive():
             if self._signatures:
                 self._signatures.check()
-            self._rest = self._decoder.feed(data)
-        # Stop at the end of a block. Pieces that straddle blocks cost about a fifth more CPU when
-        # a hundred uploads compete for the memory budget.
-        room = BLOCK_BYTES - self._received % BLOCK_BYTES
-        content, self._rest = self._rest[:room], self._rest[room:]
-        self._received += len(content)
-        return content
+            if content := self._decoder.feed(data):
+                return content
+        self._decoder.finish()
+        return b""
 
     def take_whole(self) -> bytes | None:
         """Return the whole body, instead of `read`, if it is small, unencoded and fully received.

@@ -58,6 +58,14 @@ async def test_a_run_alone_sends_two_full_packs_at_once():
 
 
 @simulated
+async def test_a_run_holds_one_full_pack_while_memory_is_short(monkeypatch):
+    monkeypatch.setattr(BUFFERS, "is_memory_short", True)
+    alone = Slow()
+    await alone.fill()
+    assert (alone.sizes, alone.most_writes) == ([6] * 8, 1)
+
+
+@simulated
 async def test_three_runs_get_equal_shares():
     runs = [Slow(), Slow(1.1), Slow(1.2)]
     await gather_or_cancel(each.fill(72) for each in runs)
