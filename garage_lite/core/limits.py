@@ -223,6 +223,8 @@ MEMORY_BLOCK_CACHE: Final = 3 * MIB // 2
 """Cache of decoded SSTable blocks."""
 MEMORY_SMALL_BLOCKS: Final = 2 * MIB
 """Cache of small blocks and inline content, enough for a hundred web pages or more."""
+SMALL_BLOCK_ENTRY_BYTES: Final = 400
+"""Memory used by an entry of that cache besides its content."""
 MEMORY_LISTING_CHUNKS: Final = 2 * MIB
 """Cache of the key ranges that listings found mostly deleted, for about 400,000 deleted keys.
 It can't skip the deleted versions of a single key, which slow listings until they expire."""

@@ -29,7 +29,7 @@ from garage_lite.core.disk.waiting import JobWatch
 from garage_lite.core.errors import DiskUnavailable, NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import BLOCK_BYTES
+from garage_lite.core.limits import BLOCK_BYTES, SMALL_BLOCK_ENTRY_BYTES
 from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.metrics import Histogram
 
@@ -191,7 +191,7 @@ class BlockContext:
         """Blocks are content-addressed, so a cached one is never stale."""
         if len(content) <= SMALL_BLOCK_BYTES_MAX:
             self.small_cache.drop(block)  # a concurrent read may have cached it
-            self.small_cache.put(block, content, len(content))
+            self.small_cache.put(block, content, len(content) + SMALL_BLOCK_ENTRY_BYTES)
 
     async def note_unreadable(self, block: BlockHash, error: NodeError) -> None:
         """If a read failed because of a media error, have the block rewritten from another node's

@@ -6,14 +6,10 @@ still exists or may be read: the caller must have looked the version up and auth
 
 from __future__ import annotations
 
-from typing import Final
-
 from garage_lite.core.ids import BucketId
+from garage_lite.core.limits import SMALL_BLOCK_ENTRY_BYTES
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.objects.writer import Storage
-
-_ENTRY_BYTES: Final = 400
-"""Memory used by an entry besides its content."""
 
 
 def cached_content(storage: Storage, bucket: BucketId, version: ObjectVersion) -> bytes | None:
@@ -26,7 +22,7 @@ def keep_content(
 ) -> None:
     cache, name = storage.blocks.store.files.context.small_cache, _name(bucket, version)
     cache.drop(name)  # A concurrent request may have cached it.
-    cache.put(name, content, len(content) + _ENTRY_BYTES)
+    cache.put(name, content, len(content) + SMALL_BLOCK_ENTRY_BYTES)
 
 
 def _name(bucket: BucketId, version: ObjectVersion) -> bytes:

@@ -33,7 +33,7 @@ async def is_cached(store, content):
 
 async def test_it_holds_what_was_used_last(store):
     a, b, c = contents = [noise(seed, 1000) for seed in range(3)]
-    await put_with_cache(store, 2000, contents)
+    await put_with_cache(store, 2800, contents)
     found = [await is_cached(store, one) for one in (a, b, a, c, a, b)]
     assert found == [False, False, True, False, True, False]
 
@@ -42,7 +42,7 @@ async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store):
     content = noise(1, 1000)
     await put_with_cache(store, 10_000, [content])
     await asyncio.gather(*(store.get(named(content)) for _ in range(3)))
-    assert store.context.small_cache.bytes == 1000
+    assert store.context.small_cache.bytes == 1400, "the entry itself counts too"
     await store.delete(named(content))
     assert store.context.small_cache.bytes == 0
     with pytest.raises(BlockMissing):
