@@ -333,7 +333,10 @@ class Changes:
             " max(change) > 0 AS is_staged FROM block_changes GROUP BY block"
         )
         await scratch.query("DELETE FROM block_changes")
-        async for rows in scratch.batches("SELECT block FROM removed WHERE was_used != is_staged"):
+        # The previous generation is whole, so it has no block that this run had to send.
+        async for rows in scratch.batches(
+            "SELECT block FROM removed WHERE was_used != is_staged EXCEPT SELECT block FROM wanted"
+        ):
             for (block,) in rows:
                 flags[place(block)] = 1
         if 1 in flags:

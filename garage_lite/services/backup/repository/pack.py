@@ -41,7 +41,7 @@ _ENTRY: Final = struct.Struct("<32sI?")
 ENTRY_BYTES: Final = _ENTRY.size
 CONTENTS_BYTES_MAX: Final = _HEADER_BYTES + BLOBS_MAX * _ENTRY.size
 _SMALLEST_STEP: Final = 256 * KIB
-_PATH: Final = re.compile(rf"(?:{PACKS}/[0-9a-f]{{2}}|{INDEXES})/([0-9a-f]{{64}})")
+_PATH: Final = re.compile(rf"(?:{PACKS}/(..)(?=/\1)|{INDEXES})/([0-9a-f]{{64}})")
 
 
 class Kind(IntEnum):
@@ -80,8 +80,7 @@ def path_of(kind: int, name: bytes) -> str:
 def name_in(path: str) -> bytes | None:
     """Return the name of the pack with this path, or None if it is some other file."""
     match = _PATH.fullmatch(path)
-    name = bytes.fromhex(match[1]) if match else b""
-    return name if name and path in (path_of(Kind.DATA, name), path_of(Kind.INDEX, name)) else None
+    return bytes.fromhex(match[2]) if match else None
 
 
 def is_table_of_contents(contents: bytes) -> bool:
