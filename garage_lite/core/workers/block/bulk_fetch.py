@@ -150,6 +150,10 @@ class BulkFetch:
         return store.owns(block) and not store.files.has(block) and self._is_wanted(block)
 
     def _is_wanted(self, block: BlockHash) -> bool:
+        """The entry must be read anyway, and the deletion of the last reference marks it. If a
+        block is queued without ever having had a reference, the scrub finds it as an orphan."""
+        if (entry := self._store.entry(block)) is not None and not entry.unreferenced_since_us:
+            return self._store.owns(block)
         references = self._store.tables.latest().with_prefix(block_refs_prefix(block))
         return self._store.owns(block) and live_count(references) > 0
 
