@@ -611,6 +611,8 @@ class SSTableSet:
     def _search(self, key: bytes, prefix: bytes, context: ReadContext) -> bytes | None:
         position, mask = probe(crc32(prefix))
         for words, count, sstables, firsts in self._filters:
+            if key > sstables[-1].entry.last:
+                continue  # A restore leaves dozens of such runs, and a filter may be in its file.
             which = 0
             if len(sstables) > 1:
                 which = max(0, bisect_right(firsts, key) - 1)
