@@ -285,13 +285,13 @@ class MemoryBudget:
     def _grant_waiting(self, minimal: bool) -> None:
         """Grant memory to waiters in FIFO order.
 
-        If `minimal` is true and the first waiter's whole block does not fit, it gets memory for its
-        pending chunk only.
+        If `minimal` is true and the first waiter's whole block will not fit even after the writes
+        in flight, it gets memory for its pending chunk only.
         """
         while self._waiters:
             waiter = self._waiters[0]
             amount = waiter.amount(self.total, minimal=False)
-            if self.free < amount and minimal:
+            if self.free + self.detached < amount and minimal:
                 amount = waiter.amount(self.total, minimal=True)
             if self.free < amount:
                 return
@@ -317,7 +317,8 @@ class MemoryBudget:
         self._grant_waiting(minimal=True)
         if not self._waiters:
             return
-        needed = self._waiters[0].amount(self.total, minimal=True)
+        # With room for less than a block, the waiters would keep filling the budget with chunks.
+        needed = self._waiters[0].amount(self.total, minimal=False)
         for reservation in sorted(
             reservations, key=lambda reservation: reservation.used, reverse=True
         ):

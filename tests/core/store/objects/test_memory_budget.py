@@ -267,3 +267,28 @@ async def test_a_stream_is_not_trimmed_because_the_loop_was_busy() -> None:
     assert first.reserved == 64 and not waiting.done()
     first.close()
     await waiting
+
+
+async def test_uploads_return_to_whole_blocks_after_waiters_have_filled_the_budget() -> None:
+    budget, blocks = MemoryBudget(4 * 64, reclaim_after_s=3600), []
+
+    async def upload() -> None:
+        def store() -> None:
+            if reservation.used:
+                blocks.append(reservation.used)
+                detached = reservation.detach(reservation.used)
+                asyncio.get_running_loop().call_soon(budget.release_detached, detached)
+
+        reservation = budget.reservation(store)
+        await reservation.acquire(4, 4)  # as if it had been trimmed during a pause
+        await asyncio.sleep(0)
+        for _ in range(4 * 64 - 4):
+            await reservation.acquire(1, 64 - reservation.used)
+            if reservation.used == 64:
+                store()
+        store()
+        reservation.close()
+
+    await asyncio.gather(*(upload() for _ in range(64)))
+    assert sum(blocks) == 64 * 4 * 64
+    assert len(blocks) <= 64 * 5
