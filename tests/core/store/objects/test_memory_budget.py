@@ -9,12 +9,15 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import BODY_BYTES_KEPT, MIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.memory_budget import MemoryBudget, Reservation
 from garage_lite.core.store.objects.reader import PIECE_BYTES
 from garage_lite.core.store.objects.writer import StoreOptions
+from garage_lite.core.tasks import cancel_and_wait
 from tests.core.store.world import BLOCK, World, pattern
 from tests.objects import Bytes
+from tests.sim.harness.loop import run
 
 
 def nobody() -> None:
@@ -292,3 +295,42 @@ async def test_uploads_return_to_whole_blocks_after_waiters_have_filled_the_budg
     await asyncio.gather(*(upload() for _ in range(64)))
     assert sum(blocks) == 64 * 4 * 64
     assert len(blocks) <= 64 * 5
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("count", [60, 99])
+@pytest.mark.parametrize(("burst", "piece"), [(1_100_000, 500), (0, 10_000), (0, 60_000)])
+def test_a_fast_upload_ends_in_time_beside_slow_ones_and_a_backup(count, burst, piece) -> None:
+    """Each slow client sends `burst` bytes at once, and then a piece twice a second."""
+
+    async def upload(budget, burst, piece) -> None:
+        def store() -> None:
+            loop.call_later(0.02, budget.release_detached, reservation.detach(reservation.used))
+
+        loop, reservation = asyncio.get_running_loop(), budget.reservation(store)
+        begun, taken = loop.time(), 0
+        while piece or taken < burst:
+            arrived = burst + piece * int(2 * (loop.time() - begun)) - taken
+            if chunk := min(arrived, 16_384, MIB - reservation.used):
+                await reservation.acquire(chunk, MIB - reservation.used)
+                taken += chunk
+                if reservation.used >= MIB:
+                    store()
+            await asyncio.sleep(0 if chunk else 0.5)
+        reservation.close()
+
+    async def scenario() -> None:
+        budget = MemoryBudget(BODY_BYTES_KEPT)
+        slow = [
+            asyncio.create_task(upload(budget, burst and burst + 2003 * number, piece))
+            for number in range(count)
+        ]
+        await asyncio.sleep(8)
+        try:
+            fast = asyncio.create_task(upload(budget, 3 * MIB, 0))
+            await asyncio.wait([fast], timeout=60)  # the default timeout of boto3
+            assert fast.done() and fast.exception() is None
+        finally:
+            await cancel_and_wait(*slow)
+
+    run(scenario())
