@@ -21,7 +21,7 @@ _SUITES: Final = b"TLS_CHACHA20_POLY1305_SHA256:TLS_AES_256_GCM_SHA384:TLS_AES_1
 _CONFIG: Final = (
     b"ours=ours\n%s\n[ours]\nssl_conf=our_ssl\n[our_ssl]\nsystem_default=%s\n[%s]\n%s\n"
 )
-_DEFAULT_LIST: Final = re.compile(rb"DEFAULT(:?@SECLEVEL=\d)?")
+_DEFAULT_LIST: Final = re.compile(rb"DEFAULT(?!.*CHACHA20)")
 _AES_BITS: Final = {b"ia32cap": 1 << 57, b"armcap": 1 << 2}
 _INFO_CPU_SETTINGS: Final = 1008
 _FUNCTIONS: Final = {
@@ -78,7 +78,7 @@ def _put_chacha_first(ffi: Any, call: dict[str, Any]) -> None:
     modules = setting(b"default", b"openssl_conf")
     section = setting(setting(modules, b"ssl_conf"), b"system_default") or b"our_defaults"
     suites, older_suites = setting(section, b"ciphersuites"), setting(section, b"cipherstring")
-    if suites is not None or not _DEFAULT_LIST.fullmatch(older_suites or b"DEFAULT"):
+    if suites is not None or not _DEFAULT_LIST.match(older_suites or b"DEFAULT"):
         return  # The operator has chosen.
     include = b'.include "%s"' % re.sub(rb'["\\]', rb"\\\g<0>", path) if has_file else b""
     text = _CONFIG % (include, section, section, b"Ciphersuites=" + _SUITES)

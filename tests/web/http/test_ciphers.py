@@ -63,7 +63,7 @@ def chosen(variables):
         (f"1.ciphersuites = {AES[0]}:{CHACHA[0]}", AES),
         ("CipherString = DEFAULT:!CHACHA20", AES),
         ("CipherString = ECDHE+AESGCM", AES),
-        ("CipherString = DEFAULT@SECLEVEL=2", CHACHA),
+        ("CipherString = DEFAULT:!kDHE:@SECLEVEL=2", CHACHA),
     ],
 )
 def test_the_operators_settings_stay_in_force(tmp_path, line, suites):
