@@ -74,6 +74,7 @@ async def test_garbage_is_collected_whenever_memory_has_grown(
     monkeypatch.setattr(server_main, "HEAP_SECONDS", 0.001)
     monkeypatch.setattr(server_main, "anonymous_bytes", lambda: live + garbage)
     monkeypatch.setattr(server_main, "gc", SimpleNamespace(collect=collect))
+    monkeypatch.setattr(server_main, "give_back_free_memory", lambda: None)  # It can outlast 50 ms.
     async with server_main._bounded_heap(), asyncio.timeout(30):
         for expected in (1, 2, 3):
             garbage = MEMORY_GARBAGE + 1

@@ -400,8 +400,8 @@ async def _bounded_heap() -> AsyncIterator[None]:
             trim_at = loop.time() + TRIM_SECONDS
             used = anonymous_bytes()
             if used > ceiling or (used > MEMORY_KEPT and loop.time() >= collect_at):
-                gc.collect()
                 await asyncio.to_thread(release_program_pages)
+                gc.collect()
                 await asyncio.to_thread(give_back_free_memory)
                 collect_at = loop.time() + COLLECT_SECONDS
                 ceiling = max(anonymous_bytes() + MEMORY_GARBAGE, MEMORY_KEPT)
