@@ -163,6 +163,11 @@ class Node:
         row = BlockRef(BUCKET, deleted=True).encode()
         await self.tables.write([Update(block_ref_row(block, data_id(data)), row)])
 
+    async def forget_in_cluster(self, block: BlockHash, data: int) -> None:
+        """Like `forget`, but as a peer's deletion, which leaves a tombstone."""
+        row = Update(block_ref_row(block, data_id(data)), BlockRef(BUCKET, deleted=True).encode())
+        await self.replica.apply([row], self.clock.now_ms(), None, True)
+
     async def orphan(self, plain: bytes) -> BlockHash:
         """Write a block that no row refers to."""
         await put_batch(self.store.files, [(named(plain), [plain])], compress=False)

@@ -62,7 +62,7 @@ def test_a_long_read_holds_its_blocks_back() -> None:
     async def scenario() -> None:
         node = await Node.open()
         block = await node.put(A, 7)
-        await node.forget(block, 7)
+        await node.forget_in_cluster(block, 7)  # A single node's cascade waits for the lease.
         for name in (block, node.references(block)[0].data):
             with node.store.leases.hold(name):
                 await node.settle(30)
