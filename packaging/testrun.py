@@ -1,8 +1,8 @@
 """The test command, `bootstrap.py test`: install what a tier needs, then run its stages.
 
 The standard tier is format, lint, types and one pytest run. The long tier is the checks of the
-binary and the Debian package, and the remaining tests. tests/tiers.py assigns the tests to tiers.
-This module imports only the standard library, because it runs before anything is installed.
+binary and the Debian package, and the remaining tests. tests/support/tiers.py assigns the tests to
+tiers. This module imports only the standard library, because it runs before anything is installed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from builders import freezing, packages
 from environment import ROOT, VENV
 
 sys.path.append(str(ROOT))
-from tests import tiers
+from tests.support import tiers
 
 
 class Requirements(NamedTuple):
@@ -438,7 +438,7 @@ def _check_packages() -> None:
 
 def _pytest(*arguments: str) -> list[str]:
     """A pytest command. Later arguments override the defaults."""
-    # tests/process.py has ports for 20 workers, and two runs of the long tier use ports at once.
+    # tests/support/process.py has ports for 20 workers, and two long runs use ports at once.
     defaults = ("--maxprocesses=8", "-n", "auto", "--dist=worksteal", "--durations=15")
     return [str(VENV / "bin" / "pytest"), *defaults, *arguments]
 

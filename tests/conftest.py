@@ -1,10 +1,11 @@
 """Settings for all tests: the choice of a tier, and the Hypothesis profiles.
 
 `pytest` runs the standard tier, `pytest PATH` runs every test under that path, and `--tier=NAMES`
-selects tiers or parts in both cases. tests/tiers.py has the rules.
+selects tiers or parts in both cases. tests/support/tiers.py has the rules.
 
 The default Hypothesis profile draws the same examples on every run, so that a failure in CI can be
-reproduced. SEED_OFFSET draws others (tests/seeds.py), and HYPOTHESIS_PROFILE=deep many more.
+reproduced. SEED_OFFSET draws others (tests/support/seeds.py), and HYPOTHESIS_PROFILE=deep many
+more.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import testrun
-from tests import process, tiers, timing
-from tests.requirements import require_programs
-from tests.seeds import SEED_OFFSET
+from tests.support import process, tiers, timing
+from tests.support.requirements import require_programs
+from tests.support.seeds import SEED_OFFSET
 
-pytest_plugins = ["tests.cluster.peer_delay", "tests.memory_limit"]
+pytest_plugins = ["tests.cluster.peer_delay", "tests.support.memory_limit"]
 
 settings.register_profile(
     "ci",
@@ -136,7 +137,9 @@ def _keep_selection(config: pytest.Config, items: list[pytest.Item]) -> None:
     files = {item.nodeid.partition("::")[0] for item in items}
     expected = {entry for file in files for entry in tiers.selection_in(file)}
     if stale := expected.difference(*matches.values()):
-        raise pytest.UsageError(f"renamed or removed: update tests/tiers.py: {sorted(stale)}")
+        raise pytest.UsageError(
+            f"renamed or removed: update tests/support/tiers.py: {sorted(stale)}"
+        )
     kept = {item for item in items if matches[item] or _tier_of(item) in tiers.WHOLE_IN_CI}
     kept -= {item for item in kept if tiers.is_left_out(item.nodeid)}
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])

@@ -4,7 +4,7 @@
     python3 packaging/check.py smallboard dist/garage-lite-0.5.0-amd64 server
 
 The memory limit includes the program's page cache. This needs root and cgroups v1 or v2. Tests can
-run such a program instead of the source tree (see tests/process.py):
+run such a program instead of the source tree (see tests/support/process.py):
 
     TESTED_PROGRAM="python3 $PWD/packaging/check.py smallboard $PWD/dist/garage-lite-0.5.0-amd64" \\
         .venv/bin/pytest tests/clients tests/durability --ignore-glob "*/test_full_*"

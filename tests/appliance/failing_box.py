@@ -16,7 +16,7 @@ from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import SetupPlan
 from tests.disks.faulty_files import FaultyFiles
 from tests.disks.machine import MOUNTINFO
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 def contents(root):

@@ -8,8 +8,8 @@ from garage_lite.core.wire.discovery.mdns import Neighbour, ServiceInfo
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.system import SystemClock
 from tests.core.net.mesh.mesh_world import MeshNode, full_mesh, nodes
-from tests.process import free_ports
-from tests.waiting import until_async
+from tests.support.process import free_ports
+from tests.support.waiting import until_async
 
 
 def around(node: MeshNode, port: int) -> MdnsResponder:

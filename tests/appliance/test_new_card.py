@@ -24,13 +24,13 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NAME, PASSWORD
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
-from tests.process import free_ports
 from tests.release.nodes import ROOT, program
 from tests.release.released_code import shared_tree
-from tests.requirements import require_programs
 from tests.services.backup.machine import BUCKET
 from tests.services.friends.two_nodes import CONTENT, back_up, machine_in
-from tests.waiting import until
+from tests.support.process import free_ports
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(600)]
 

@@ -14,7 +14,7 @@ from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.system import SystemClock
 from tests.e2e.appliance import Appliance
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.health.receivers import webhook
 
 pytestmark = pytest.mark.tier("slow")

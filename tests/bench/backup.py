@@ -29,9 +29,9 @@ from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.bench.usage import AnonymousPeak, Processes
-from tests.objects import put
-from tests.process import PROGRAM, NodeProcess, free_ports
-from tests.waiting import until
+from tests.support.objects import put
+from tests.support.process import PROGRAM, NodeProcess, free_ports
+from tests.support.waiting import until
 
 LARGE_BYTES = 200_000
 SMALL_BYTES = 4000

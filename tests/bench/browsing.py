@@ -24,7 +24,7 @@ from tests.bench.household import (
     is_idle,
     running_copy,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 REPEATS = 3
 

@@ -27,7 +27,7 @@ from pathlib import Path
 
 from tests.bench import servers
 from tests.bench.loads import Round
-from tests.process import PROGRAM
+from tests.support.process import PROGRAM
 
 Start = Callable[[Path], AbstractContextManager[servers.Server]]
 Results = dict[str, list[dict[str, float]]]

@@ -60,8 +60,8 @@ from tests.bench.household import (
     files,
 )
 from tests.bench.probed import WAIT_SECONDS, Probe, Work
-from tests.process import NodeProcess
-from tests.sigv4 import Client
+from tests.support.process import NodeProcess
+from tests.support.sigv4 import Client
 
 TARGETS = {
     "pages for a GET": 7.5,

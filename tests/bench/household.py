@@ -62,7 +62,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table import file_index
 from tests.bench.filling import add_sorted_runs, apart, opened, run_sizes, version_id
 from tests.bench.usage import Processes
-from tests.process import Key, NodeProcess
+from tests.support.process import Key, NodeProcess
 
 BUCKET = "files"
 FLAT_FOLDER = "Camera/"

@@ -18,7 +18,7 @@ from urllib.parse import quote
 from tests.bench.servers import BUCKET, Server
 from tests.bench.usage import disk_flushes
 from tests.bench.wire import Request, drive, request
-from tests.sigv4 import Client
+from tests.support.sigv4 import Client
 
 MIB = 2**20
 PART_BYTES = 8 * MIB

@@ -27,9 +27,9 @@ from pathlib import Path
 from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.bench.household import BUCKET, Household, files, stopped_copy
 from tests.bench.usage import Processes
-from tests.process import NodeProcess
-from tests.sigv4 import Client
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.sigv4 import Client
+from tests.support.waiting import until
 from tests.web.certificates import make_certificate
 
 TRANSFERS = 100

@@ -16,8 +16,8 @@ from typing import Any
 
 from tests.bench.household import PROBE
 from tests.bench.usage import Processes
-from tests.process import PROGRAM, NodeProcess
-from tests.waiting import until
+from tests.support.process import PROGRAM, NodeProcess
+from tests.support.waiting import until
 
 WAIT_SECONDS = 86_400
 IDLE_WORK = {"rows": 10, "pages": 100, "cpu": 0.5}

@@ -22,9 +22,9 @@ from typing import NamedTuple
 from tests.bench.usage import Processes
 from tests.cluster.machines import Machine
 from tests.cluster.processes import ClusterNode, ProcessCluster, start_together
-from tests.process import READY_SECONDS_MAX, free_ports
-from tests.sigv4 import Client, Signer
-from tests.waiting import until
+from tests.support.process import READY_SECONDS_MAX, free_ports
+from tests.support.sigv4 import Client, Signer
+from tests.support.waiting import until
 from tests.web.certificates import make_certificate
 
 BUCKET = "bench"

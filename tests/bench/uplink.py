@@ -31,8 +31,8 @@ from tests.bench.servers import ProgramNode, Server, running_nodes
 from tests.bench.usage import Processes
 from tests.cluster.slow_links import start_proxy
 from tests.cluster.uplinks import Home, homes_with_uplinks
-from tests.process import PROGRAM, free_ports
-from tests.waiting import until
+from tests.support.process import PROGRAM, free_ports
+from tests.support.waiting import until
 
 LAST_COPY_SECONDS_MAX = 600
 QUIET_SECONDS = 3

@@ -20,8 +20,8 @@ from urllib.parse import urlencode
 from garage_lite.core.model.thumbnail_images import is_whole_jpeg
 from tests.board.nodes import listed, verified
 from tests.notifications.receiver import receiver
-from tests.thumbnail_service import photo
-from tests.waiting import until
+from tests.support.thumbnail_service import photo
+from tests.support.waiting import until
 from tests.web.console.dav.client import basic, lock_body
 
 MIB = 1 << 20

@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 from urllib.parse import urlencode
 
-from tests.process import PROGRAM, NodeProcess, free_ports
-from tests.thumbnail_service import StandIn, unit_command
-from tests.tiers import ROOT
+from tests.support.process import PROGRAM, NodeProcess, free_ports
+from tests.support.thumbnail_service import StandIn, unit_command
+from tests.support.tiers import ROOT
 from tests.web.certificates import make_certificate
 
 LIMITED = [sys.executable, str(ROOT / "packaging" / "check.py"), "smallboard"]

@@ -21,9 +21,9 @@ from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.bench.usage import Processes
 from tests.board.activities import PAUSE_SECONDS
 from tests.board.nodes import Board, Peer
-from tests.process import NODE_ENVIRONMENT
-from tests.thumbnail_service import SOCKET_VARIABLE, stand_in
-from tests.tiers import ROOT
+from tests.support.process import NODE_ENVIRONMENT
+from tests.support.thumbnail_service import SOCKET_VARIABLE, stand_in
+from tests.support.tiers import ROOT
 
 SECONDS = round(60 * float(os.environ.get("BOARD_MINUTES", "20")))
 REPORT = ROOT / "build" / "small-board.txt"

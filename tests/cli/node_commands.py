@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 
 from garage_lite.cli import main
 from tests.clients.conftest import Site, boto_client
-from tests.process import Key
+from tests.support.process import Key
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import json
 from http.client import HTTPConnection
 
 from garage_lite.cli import main
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 
 def test_policy_block_and_acls(tmp_path, capsys):

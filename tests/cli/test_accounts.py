@@ -8,7 +8,7 @@ import pytest
 
 from garage_lite.cli import main
 from tests.e2e.conftest import node
-from tests.tiers import ROOT
+from tests.support.tiers import ROOT
 
 __all__ = ["node"]
 

@@ -13,7 +13,7 @@ import urllib3
 
 from garage_lite.cli import main
 from tests.cluster.processes import process_cluster
-from tests.process import REGION
+from tests.support.process import REGION
 
 BUCKET = {"Bucket": "backups"}
 

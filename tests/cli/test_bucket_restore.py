@@ -12,7 +12,7 @@ import pytest
 
 from garage_lite.cli import main
 from garage_lite.cli.shell.times import parse_time
-from tests.process import REGION, NodeProcess
+from tests.support.process import REGION, NodeProcess
 
 NOW = datetime(2026, 7, 10, 22, 30, tzinfo=UTC)
 

@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 
 from garage_lite.cli import main
 from tests.clients.conftest import Site, boto_client
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 CONTENT = b"a marker" * 1000
 

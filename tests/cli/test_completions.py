@@ -13,7 +13,7 @@ import pytest
 from garage_lite.cli import main
 from tests.cli.conftest import SECRET, Cli, FakeNode
 from tests.cli.sample_output import BUCKET_ID, KEY_ID
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 
 def offered(capsys: pytest.CaptureFixture[str], line: str) -> list[str]:

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.process import NodeProcess
 from tests.services.dynamic_dns.provider import SECRET, SEEN, running_provider
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.waiting import until
 from tests.web.admin.checked_calls import CHECKER, of
 
 

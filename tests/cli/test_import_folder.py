@@ -15,10 +15,10 @@ from garage_lite.cli.remote.import_folder import _file_system_id
 from tests.clients.conftest import Site, boto_client
 from tests.cluster.processes import process_cluster
 from tests.durability.small_disk import small_disk
-from tests.node_fixtures import node_of_module  # noqa: F401
-from tests.process import PROGRAM, NodeProcess
 from tests.services.transfer.importing.folders import write_files
-from tests.waiting import until
+from tests.support.node_fixtures import node_of_module  # noqa: F401
+from tests.support.process import PROGRAM, NodeProcess
+from tests.support.waiting import until
 
 
 def imported(node, *words, before=(), **options):

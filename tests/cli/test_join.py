@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.process import NodeProcess, without_secret
-from tests.waiting import until
+from tests.support.process import NodeProcess, without_secret
+from tests.support.waiting import until
 
 
 @pytest.mark.tier("slow")

@@ -12,8 +12,8 @@ from garage_lite.cli import main
 from garage_lite.cli.grammar import COMMANDS
 from garage_lite.cli.shell.command import JSON
 from tests.clients.conftest import Site, boto_client
-from tests.node_fixtures import node_of_module  # noqa: F401
-from tests.process import Key
+from tests.support.node_fixtures import node_of_module  # noqa: F401
+from tests.support.process import Key
 
 SHOWING = {
     " ".join(path): command

@@ -14,12 +14,12 @@ import pytest
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.system import SystemClock
-from tests.process import PROGRAM, NodeProcess
 from tests.services.transfer import proxy as faults
 from tests.services.transfer.mirror_pair import contents
 from tests.services.transfer.provider_mocks import session
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
-from tests.waiting import until_async
+from tests.support.process import PROGRAM, NodeProcess
+from tests.support.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER, of
 
 PART = b"p" * 5 * 1024 * 1024

@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.cli.node_commands import cli, client, denied
-from tests.node_fixtures import node_of_module  # noqa: F401
+from tests.support.node_fixtures import node_of_module  # noqa: F401
 
 __all__ = ["cli"]
 

@@ -7,7 +7,7 @@ import pytest
 from garage_lite.cli import main
 from garage_lite.cli.local import quick_start
 from garage_lite.config import embedded_table
-from tests.process import free_ports
+from tests.support.process import free_ports
 
 
 @pytest.fixture

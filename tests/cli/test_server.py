@@ -12,7 +12,7 @@ import pytest
 
 from garage_lite.cli.local.server import check_runtime
 from garage_lite.core.errors import StartupError
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 
 def test_no_node_without_assertions(tmp_path: Path) -> None:

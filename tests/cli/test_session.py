@@ -14,7 +14,7 @@ from botocore.config import Config
 from garage_lite.cli import main
 from garage_lite.cli.grammar import COMMANDS
 from tests.cli.session import Session, steps
-from tests.process import REGION, NodeProcess
+from tests.support.process import REGION, NodeProcess
 
 HERE = Path(__file__).parent
 TEXTS = [(HERE / f"session_{name}.txt").read_text() for name in ("fresh", "used")]

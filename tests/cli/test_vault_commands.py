@@ -12,7 +12,7 @@ from blake3 import blake3
 
 from tests.cli.node_commands import cli, client, denied
 from tests.core.blocks_on_disk import noise
-from tests.node_fixtures import node_of_module  # noqa: F401
+from tests.support.node_fixtures import node_of_module  # noqa: F401
 
 __all__ = ["cli"]
 

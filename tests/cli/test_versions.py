@@ -7,7 +7,7 @@ from contextlib import closing
 
 from garage_lite.cli import main
 from tests.clients.conftest import Site, boto_client
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 
 def test_a_versioned_bucket_is_inspected_emptied_and_deleted(tmp_path, capsys):

@@ -17,10 +17,10 @@ from garage_lite.cli.shell.minio_line import translate
 from garage_lite.config.minio import MinioVariables
 from garage_lite.config.volume import bucket_folders
 from garage_lite.core.model.cors import allowed
-from tests.process import Key, NodeProcess
-from tests.sigv4 import Client, Signer
-from tests.volume_process import VolumeProcess
-from tests.waiting import until
+from tests.support.process import Key, NodeProcess
+from tests.support.sigv4 import Client, Signer
+from tests.support.volume_process import VolumeProcess
+from tests.support.waiting import until
 
 ROOT = {"MINIO_ROOT_USER": "admin", "MINIO_ROOT_PASSWORD": "password"}
 

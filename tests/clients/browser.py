@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from tests.clients.conftest import Site
-from tests.process import NodeProcess, free_ports
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.process import NodeProcess, free_ports
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 DONE_SECONDS_MAX = 60
 REPORT = "report.json"

@@ -15,7 +15,7 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.process import REGION, Key, NodeProcess, client_environment
+from tests.support.process import REGION, Key, NodeProcess, client_environment
 
 
 @dataclass(frozen=True)

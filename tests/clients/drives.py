@@ -14,9 +14,9 @@ from pathlib import Path
 from urllib.parse import quote, unquote
 
 from tests.clients.programs import need_fuse
-from tests.process import CLIENT_PATH
-from tests.requirements import require_programs, require_root
-from tests.waiting import until
+from tests.support.process import CLIENT_PATH
+from tests.support.requirements import require_programs, require_root
+from tests.support.waiting import until
 from tests.web.console.visitor import boto_for, with_space
 
 SUBFOLDER = "Shared/Été 2024/"

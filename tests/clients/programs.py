@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from tests.requirements import require_programs, unavailable
+from tests.support.requirements import require_programs, unavailable
 
 ROOT = Path(__file__).parent.parent.parent
 APPLICATIONS = ROOT / ".venv-applications" / "bin"

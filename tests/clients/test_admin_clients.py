@@ -10,9 +10,9 @@ import pytest
 
 from tests.clients.conftest import Run
 from tests.clients.programs import generator
-from tests.node_fixtures import node_of_module  # noqa: F401
-from tests.process import NodeProcess
-from tests.requirements import require_programs, unavailable
+from tests.support.node_fixtures import node_of_module  # noqa: F401
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -14,8 +14,8 @@ import yaml
 from tests.clients.browser import WebNode, in_chromium, web_site
 from tests.clients.conftest import Run, Site, boto_client, content
 from tests.clients.pages import ours, shown
-from tests.host_network import stable_addresses
-from tests.requirements import require_programs, unavailable
+from tests.support.host_network import stable_addresses
+from tests.support.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -15,8 +15,8 @@ import pytest
 from tests.clients.conftest import Run, Site, content
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application
-from tests.process import CLIENT_PATH
-from tests.requirements import require_programs, unavailable
+from tests.support.process import CLIENT_PATH
+from tests.support.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

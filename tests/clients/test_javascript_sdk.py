@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.conftest import Run
-from tests.requirements import require_programs, unavailable
+from tests.support.requirements import require_programs, unavailable
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -15,8 +15,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from tests.process import REGION, Key, NodeProcess, free_ports
-from tests.sigv4 import Reply
+from tests.support.process import REGION, Key, NodeProcess, free_ports
+from tests.support.sigv4 import Reply
 
 TOKEN = "X-Garage-Causality-Token"
 

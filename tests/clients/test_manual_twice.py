@@ -16,11 +16,11 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.clients.conftest import Site, boto_client, content
-from tests.process import PROGRAM, NodeProcess, client_environment
 from tests.release.features import REMOTE_KEY, remote_server
-from tests.requirements import require_programs
 from tests.services.backup.machine import MANUAL
 from tests.services.provisioning.minio_requests import archive, iam_parts
+from tests.support.process import PROGRAM, NodeProcess, client_environment
+from tests.support.requirements import require_programs
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.clients.conftest import Run, Site, content
 from tests.clients.pages import ours, shown
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -12,9 +12,9 @@ import yaml
 from environment import MINIO_CLIENT
 from tests.clients.conftest import files_of
 from tests.clients.pages import shown
-from tests.process import Key
-from tests.requirements import unavailable
-from tests.volume_process import VolumeProcess
+from tests.support.process import Key
+from tests.support.requirements import unavailable
+from tests.support.volume_process import VolumeProcess
 
 COMMANDS = (
     "mb box/photos",

@@ -19,9 +19,9 @@ import pytest
 from tests.clients.conftest import Run, Site, content, files_of
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application, need_fuse
-from tests.process import client_environment, free_ports
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.process import client_environment, free_ports
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

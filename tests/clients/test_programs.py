@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.clients.conftest import NAMES, Run, Site, content, files_of
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

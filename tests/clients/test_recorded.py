@@ -12,7 +12,7 @@ import pytest
 from tests.clients.conftest import Site, content
 from tests.clients.pages import PAGES, ours, shown
 from tests.clients.raw import Got, Raw
-from tests.process import Key
+from tests.support.process import Key
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

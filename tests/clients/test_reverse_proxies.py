@@ -23,10 +23,10 @@ from botocore.config import Config
 
 from tests.clients.conftest import content
 from tests.clients.pages import shown
-from tests.process import REGION, NodeProcess, free_ports
-from tests.requirements import require_programs
-from tests.sigv4 import Signer
-from tests.waiting import until
+from tests.support.process import REGION, NodeProcess, free_ports
+from tests.support.requirements import require_programs
+from tests.support.sigv4 import Signer
+from tests.support.waiting import until
 
 DOMAIN = "example.localhost"
 NAMES = [f"{name}.{DOMAIN}" for name in ("s3", "www", "console")]

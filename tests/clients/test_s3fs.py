@@ -11,7 +11,7 @@ import pytest
 
 from tests.clients.conftest import NAMES, Site, content, files_of
 from tests.clients.programs import need_fuse
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

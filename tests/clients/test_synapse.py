@@ -17,8 +17,8 @@ import pytest
 from tests.clients.conftest import Run, Site, content
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application
-from tests.process import free_ports
-from tests.waiting import until
+from tests.support.process import free_ports
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

@@ -11,8 +11,8 @@ import pytest
 from tests.clients.conftest import boto_client, content, files_of
 from tests.clients.pages import ACCESS_KEY, shown
 from tests.clients.vault import attack, follow, site
-from tests.node_fixtures import running_node  # noqa: F401
-from tests.requirements import require_programs
+from tests.support.node_fixtures import running_node  # noqa: F401
+from tests.support.requirements import require_programs
 
 __all__ = ["site"]
 

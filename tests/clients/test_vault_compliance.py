@@ -13,9 +13,9 @@ from tests.clients.conftest import Site, boto_client, content, files_of
 from tests.clients.vault import follow, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.small_nodes import nodes_on_small_disks
-from tests.node_fixtures import running_node  # noqa: F401
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.node_fixtures import running_node  # noqa: F401
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(400)]
 

@@ -14,9 +14,9 @@ from tests.clients.vault import attack, follow, site  # noqa: F401
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.power import disk
 from tests.durability.small_disk import free_bytes
-from tests.process import NodeProcess
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

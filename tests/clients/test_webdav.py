@@ -14,9 +14,9 @@ import pytest
 
 from tests.clients.conftest import content
 from tests.clients.drives import Drive, cadaver, davfs2, entries_of, gio, gvfs_fuse, rclone
-from tests.node_fixtures import node_of_module  # noqa: F401
-from tests.requirements import require_programs, unavailable
-from tests.waiting import until
+from tests.support.node_fixtures import node_of_module  # noqa: F401
+from tests.support.requirements import require_programs, unavailable
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 

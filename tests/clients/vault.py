@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 
 from tests.clients.conftest import Site
 from tests.clients.pages import shown
-from tests.process import Key
+from tests.support.process import Key
 
 
 @pytest.fixture

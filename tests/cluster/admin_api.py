@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from tests.cluster.processes import ClusterNode
-from tests.process import ADMIN_TOKEN
+from tests.support.process import ADMIN_TOKEN
 
 
 def call(

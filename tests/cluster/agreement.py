@@ -12,8 +12,8 @@ from typing import Any
 from garage_lite.core.block.resync import ARRIVAL_US
 from garage_lite.core.workers.block.presence import SAMPLE_BLOCKS
 from garage_lite.core.workers.block.resync import POLL_SECONDS
-from tests.process import NodeProcess
-from tests.waiting import SECONDS_MAX, until
+from tests.support.process import NodeProcess
+from tests.support.waiting import SECONDS_MAX, until
 
 _SYNC_METRIC = re.compile(r'(?m)^rpc_(\w+)_counter\{(.*rpc_endpoint="sync/(\w+)".*)\} (\d+)$')
 _DUE_SECONDS = ARRIVAL_US / 1e6 + POLL_SECONDS

@@ -24,7 +24,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError, HTTPClientError
 
 from tests.cluster.processes import ClusterNode
-from tests.process import CLIENT_PATH, REGION, Key, client_environment
+from tests.support.process import CLIENT_PATH, REGION, Key, client_environment
 
 MIB: Final = 1 << 20
 SIZES: Final = (0, 700, 3073, 200_000, 1_200_000)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.cluster.machines import Machine, connect_host, require_namespaces
-from tests.waiting import until
+from tests.support.waiting import until
 
 INSIDE, GATEWAY = "192.168.77.2", "192.168.77.1"
 OUTSIDE, FRIEND = "8.8.4.1", "8.8.4.9"

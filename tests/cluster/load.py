@@ -12,10 +12,10 @@ import time
 from collections.abc import Sequence
 
 from tests.cluster.processes import ClusterNode
-from tests.process import Key
-from tests.sigv4 import Client, Reply
 from tests.sim.harness.history import Kind, Operation, Outcome
-from tests.waiting import until
+from tests.support.process import Key
+from tests.support.sigv4 import Client, Reply
+from tests.support.waiting import until
 
 SIZES = (100, 3000, 3073, 60_000, 1_500_000)
 ANSWER_SECONDS = 30.0

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 
-from tests.host_network import changing_addresses
-from tests.requirements import unavailable
+from tests.support.host_network import changing_addresses
+from tests.support.requirements import unavailable
 
 _CLUSTERS = itertools.count()
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from tests.cluster.load import BUCKET
-from tests.sigv4 import Client
+from tests.support.sigv4 import Client
 
 SIZES: Final = (0, 10, 100, 1000, 3000, 3072, 3073, 70_000, 300_000, 2_200_000)
 KEYS: Final = 40

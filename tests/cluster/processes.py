@@ -18,9 +18,16 @@ from typing import Any
 
 from tests.cluster.agreement import settle
 from tests.cluster.machines import Machine, machines
-from tests.process import ADMIN_TOKEN, ANSWER_SECONDS_MAX, REGION, Key, NodeProcess, free_ports
-from tests.stored_blocks import pack_bytes, stored_blocks
-from tests.waiting import until
+from tests.support.process import (
+    ADMIN_TOKEN,
+    ANSWER_SECONDS_MAX,
+    REGION,
+    Key,
+    NodeProcess,
+    free_ports,
+)
+from tests.support.stored_blocks import pack_bytes, stored_blocks
+from tests.support.waiting import until
 
 CONNECTED_SECONDS_MAX = 120
 CAPACITY_BYTES = 10**10

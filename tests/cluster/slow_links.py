@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.cluster.machines import Machine, machines
 from tests.cluster.processes import ClusterNode, ProcessCluster
-from tests.process import free_ports
+from tests.support.process import free_ports
 
 
 @contextlib.contextmanager

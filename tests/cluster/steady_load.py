@@ -8,7 +8,7 @@ from tests.cluster.load import Values, Worker, listed, read_all
 from tests.cluster.processes import ClusterNode, ProcessCluster
 from tests.sim.harness.checkers import not_linearizable
 from tests.sim.harness.history import Operation, Outcome
-from tests.waiting import until
+from tests.support.waiting import until
 
 KEYS = [f"key {number}" for number in range(24)]
 WORKERS = 4

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from tests.cluster.processes import process_cluster
-from tests.process import Key
-from tests.waiting import until
+from tests.support.process import Key
+from tests.support.waiting import until
 from tests.web.console.visitor import PASSWORD, Visitor, link_status, new_member, with_space
 
 

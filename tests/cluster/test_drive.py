@@ -9,7 +9,7 @@ import pytest
 from tests.cluster.processes import ProcessCluster, start_together
 from tests.release.nodes import TreeNode
 from tests.release.released_code import shared_tree
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.dav.client import FINDER, Space
 from tests.web.console.dav.habits import AGENTS, DATE, explorer, finder, office, replay
 from tests.web.console.visitor import boto_for

@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster.load import BUCKET, client_of
 from tests.cluster.processes import ClusterNode, ProcessCluster, process_cluster
-from tests.sigv4 import Reply
+from tests.support.sigv4 import Reply
 
 SERVED = [200, 200, 200, 200, 204]
 TOLD = "Two nodes have the same identity"

@@ -21,7 +21,7 @@ from tests.cluster.processes import (
     ProcessCluster,
     process_cluster,
 )
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 OBJECTS = {f"object {size}": size.to_bytes(4, "big") * (size // 4) for size in (400, 1_200_000)}
 MOVED_SECONDS_MAX = 180

@@ -7,8 +7,8 @@ import subprocess
 
 from tests.cluster.load import BUCKET, ask, client_of
 from tests.cluster.processes import process_cluster
-from tests.process import PROGRAM
 from tests.services.friends.boxes import PASSPHRASE, wipe
+from tests.support.process import PROGRAM
 
 CONTENT = os.urandom(1_500_000)
 

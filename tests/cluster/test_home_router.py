@@ -22,9 +22,9 @@ from tests.cluster.home_router import (
     homes,
 )
 from tests.cluster.machines import Machine
-from tests.process import NodeProcess
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 PORT = 3901
 

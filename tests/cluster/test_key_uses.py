@@ -3,8 +3,8 @@
 from contextlib import closing
 
 from tests.cluster.processes import process_cluster
-from tests.process import REGION
-from tests.sigv4 import Client, Signer
+from tests.support.process import REGION
+from tests.support.sigv4 import Client, Signer
 
 
 def test_a_use_shows_on_every_node_and_survives_a_restart(tmp_path, monkeypatch):

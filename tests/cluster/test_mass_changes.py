@@ -3,7 +3,7 @@
 import time
 
 from tests.cluster.processes import process_cluster
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import with_space
 
 

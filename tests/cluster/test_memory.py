@@ -14,7 +14,7 @@ from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.cluster.load import BUCKET, Values, Worker, ask, client_of
 from tests.cluster.processes import ClusterNode, process_cluster
 from tests.durability.large_objects import content
-from tests.process import NODE_ENVIRONMENT
+from tests.support.process import NODE_ENVIRONMENT
 
 OBJECTS = {20_000: 500, 200_000: 200, 5_500_000: 22}
 """The number of objects by size. Together they are larger than the budget."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.cluster.processes import process_cluster
 from tests.notifications.receiver import receiver
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def test_a_rule_applies_on_every_node_at_once(tmp_path, monkeypatch):

@@ -12,7 +12,7 @@ import pytest
 
 from tests.cluster.offline import claim, wait_for_complete_copy
 from tests.cluster.processes import process_cluster
-from tests.process import Key
+from tests.support.process import Key
 from tests.web.console.visitor import Visitor, link_status, new_member
 
 pytestmark = pytest.mark.timeout(600)

@@ -11,10 +11,10 @@ import pytest
 
 from tests.cluster.processes import ProcessCluster
 from tests.privileged.host import SimBox, SimPrivilegedService
-from tests.process import free_ports
 from tests.release.nodes import TreeNode
 from tests.release.released_code import extract_release
 from tests.services.system_update.system import NEW, NEWER, System, offset_at_hour
+from tests.support.process import free_ports
 
 
 class FlashedNode(TreeNode):

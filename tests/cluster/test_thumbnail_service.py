@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests import process
 from tests.cluster.offline import claim, wait_for_complete_copy
 from tests.cluster.processes import process_cluster
-from tests.thumbnail_service import RESULT, SOCKET_VARIABLE, stand_in
+from tests.support import process
+from tests.support.thumbnail_service import RESULT, SOCKET_VARIABLE, stand_in
 from tests.web.console.visitor import new_member
 
 pytestmark = pytest.mark.timeout(600)

@@ -9,7 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.cluster.processes import ClusterNode, process_cluster
-from tests.process import Key, free_ports
+from tests.support.process import Key, free_ports
 
 SMALL_BROTLI = b"\x0b\x02\x80small\x03"
 PAGE = b"<h1>hello</h1>" * 1000

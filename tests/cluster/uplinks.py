@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from tests.cluster.home_router import cable_to_test
 from tests.cluster.machines import Machine, home_network
 from tests.cluster.processes import ClusterNode
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 QUEUE_MS = 200
 """The uplink drops a packet that would wait for longer than this."""

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 import pytest
 
 from garage_lite.core.executor import ThreadPool
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 SECONDS = 10.0
 

@@ -20,7 +20,7 @@ from garage_lite.core.net.rpc.sockets import keep_alive
 from garage_lite.core.ports import OpenMode
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.scratch import open_scratch
-from tests.sparse_python import TCP_NOTSENT_LOWAT
+from tests.support.sparse_python import TCP_NOTSENT_LOWAT
 
 FILES = LocalFiles()
 CONTENT = bytes(range(256)) * 64

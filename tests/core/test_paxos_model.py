@@ -13,7 +13,7 @@ import pytest
 from tests.core.paxos_checker import Operation, linearizable
 from tests.core.paxos_mutants import MUTANTS, first_caught
 from tests.core.paxos_world import World
-from tests.seeds import seeds
+from tests.support.seeds import seeds
 
 SEEDS = int(os.environ.get("BALLOT_SEEDS", "1500"))
 ONE = os.environ.get("BALLOT_SEED")

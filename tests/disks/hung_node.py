@@ -11,7 +11,7 @@ from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock
 from tests.disks.faulty_files import FaultyFiles
 from tests.services.backup.world import CONFIG, CONFIG_FILE, LOG_FILE_BYTES, Running, SimHost
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 class JumpingClock(SystemClock):

@@ -14,7 +14,7 @@ from garage_lite.core.health.disks import DiskEvent, DiskRole, DiskState
 from garage_lite.system import SystemClock
 from tests.disks.hung_node import faulty_host, hung_node
 from tests.services.backup.world import FOLDER, content
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 OTHER = "/other/backup"
 DAY = 86_400

@@ -17,8 +17,8 @@ from garage_lite.core.table.prefix_skip import Delimiter
 from tests.core.blocks_on_disk import noise
 from tests.disks.faulty_files import _FaultyFile
 from tests.disks.hung_node import faulty_host, hung_node
-from tests.objects import put
-from tests.waiting import until_async
+from tests.support.objects import put
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("medium")
 

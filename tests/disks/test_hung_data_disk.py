@@ -35,8 +35,8 @@ from tests.core.blocks_on_disk import (
 from tests.core.pack_world import compact_once
 from tests.core.store.world import World
 from tests.disks.faulty_files import FaultyFiles
-from tests.node_settings import settings
-from tests.waiting import until_async
+from tests.support.node_settings import settings
+from tests.support.waiting import until_async
 
 GOOD, BAD, OTHER = (noise(seed, 9000) for seed in range(3))
 

@@ -12,7 +12,7 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from tests.disks.hung_node import faulty_host, hung_node
 from tests.services.backup.world import content
 from tests.sim.index import ENTRIES, Question, ask
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.blocks_on_disk import named, noise
 from tests.disks.faulty_files import FaultyFiles
-from tests.node_settings import settings
-from tests.waiting import until_async
+from tests.support.node_settings import settings
+from tests.support.waiting import until_async
 
 CONTENT = noise(1, 9000)
 

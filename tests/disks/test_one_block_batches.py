@@ -11,10 +11,10 @@ from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.health.disks import DiskState
 from tests.core.blocks_on_disk import named, noise
 from tests.disks.hung_node import faulty_host, hung_node
-from tests.objects import put
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, SimHost
-from tests.waiting import until_async
+from tests.support.objects import put
+from tests.support.waiting import until_async
 
 OBJECTS = {f"the key {number}": noise(number, BLOCK_BYTES - number) for number in range(4)}
 

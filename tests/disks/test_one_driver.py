@@ -24,7 +24,7 @@ from garage_lite.services.backup.sources.mounts import remember_mount
 from garage_lite.web.console.wizard import replace_disk
 from garage_lite.web.i18n import translate
 from tests.appliance.failing_box import Box, contents
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("medium")
 

@@ -25,8 +25,8 @@ from garage_lite.privileged.server import PrivilegedServer, operation_handlers
 from tests.clients.conftest import Site, boto_client
 from tests.disks.namespace import MountNamespace
 from tests.e2e.appliance import Appliance
-from tests.requirements import require_programs, require_root
-from tests.waiting import until
+from tests.support.requirements import require_programs, require_root
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(600)]
 

@@ -17,8 +17,8 @@ from tests.cluster.load import BUCKET as CLUSTER_BUCKET
 from tests.cluster.load import ask, client_of
 from tests.cluster.processes import process_cluster
 from tests.services.backup.machine import BUCKET, Machine, command
-from tests.stored_blocks import file_contents, pack_bytes, pack_files, stored_blocks
-from tests.waiting import until
+from tests.support.stored_blocks import file_contents, pack_bytes, pack_files, stored_blocks
+from tests.support.waiting import until
 from tests.web.admin.checked_calls import CHECKER
 
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"

@@ -17,7 +17,7 @@ from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.release.released_code import shared_tree
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.tier("slow")
 

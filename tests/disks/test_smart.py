@@ -29,7 +29,7 @@ from garage_lite.server.smart import SmartWatcher, ask_drive
 from garage_lite.web.server_messages import translate_message
 from tests.disks.machine import HandClock, SystemFiles
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 GOOD = {"model_name": "WD20EZRZ", "smart_status": {"passed": True}}
 PASSED, ASLEEP = Reading(Verdict.PASSED), Reading(Verdict.ASLEEP)

@@ -7,8 +7,8 @@ import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.mounts import drives_holding
-from tests.process import NodeProcess
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.tier("slow")
 

@@ -38,8 +38,8 @@ from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.blocks_on_disk import allow_freeing, damage, named, noise, put_batch
 from tests.core.pack_world import compact_once
 from tests.disks.faulty_files import FaultyFiles
-from tests.node_settings import settings
-from tests.waiting import until_async
+from tests.support.node_settings import settings
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("medium")
 FIRST, SECOND, LATER = (noise(seed, 9000) for seed in range(3))

@@ -19,12 +19,12 @@ from garage_lite.web.s3.protocol.errors import as_s3_error
 from tests.core.blocks_on_disk import allow_freeing, named, noise, put_batch
 from tests.core.pack_world import compact_once, maintain, packed_blocks
 from tests.disks.faulty_files import FaultyFiles
-from tests.objects import Bytes
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, SimHost
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
-from tests.waiting import until_async
+from tests.support.objects import Bytes
+from tests.support.waiting import until_async
 
 CHANGES = ("write", "sync", "sync_directory", "truncate", "punch_hole", "remove", "rename")
 FORMATS = pytest.mark.parametrize("packs", [True, False], ids=["packs", "single files"])

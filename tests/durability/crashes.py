@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable
 
 from tests.durability.load import ABSENT, ValidStates, Writer, listed, settle
-from tests.process import Key, NodeProcess
-from tests.waiting import until
+from tests.support.process import Key, NodeProcess
+from tests.support.waiting import until
 
 WRITERS = 4
 KEYS_PER_WRITER = 12

@@ -42,11 +42,11 @@ from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
 from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES
 from tests.core.net.unchecked_cluster import unchecked_cluster
-from tests.objects import Bytes, begin_upload, put, put_part
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
 from tests.sim.harness.cluster import CAPACITY, LOG_FILE_BYTES, Cluster, SimNode
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimEntropy, run
+from tests.support.objects import Bytes, begin_upload, put, put_part
 
 META, DATA = "/node/meta", "/node/data"
 METALOG, KEY_FILE = f"{META}/metalog", f"{META}/cluster_keys"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 
 from tests.durability.crashes import BUCKET
-from tests.process import Key, NodeProcess
+from tests.support.process import Key, NodeProcess
 
 SMALL = {f"small-{number:02}": b"%02d " % number * 80 for number in range(60)}
 

@@ -9,8 +9,8 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable
 
-from tests.process import REGION, Key
-from tests.sigv4 import Client, Reply, Signer
+from tests.support.process import REGION, Key
+from tests.support.sigv4 import Client, Reply, Signer
 
 MIB = 1 << 20
 REQUESTS_MAX = 20_000

@@ -7,8 +7,8 @@ import random
 import threading
 from collections.abc import Callable, Iterable
 
-from tests.process import Key, NodeProcess
-from tests.sigv4 import Client
+from tests.support.process import Key, NodeProcess
+from tests.support.sigv4 import Client
 
 MIB = 1 << 20
 CALLERS = 4

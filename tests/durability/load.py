@@ -16,7 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from urllib.parse import quote
 
-from tests.sigv4 import Client, Reply
+from tests.support.sigv4 import Client, Reply
 
 ABSENT = "absent"
 PART_BYTES = 5 * 2**20

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Final
 
 from selftest import family
-from tests.process import NodeProcess
-from tests.requirements import require_root, unavailable
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_root, unavailable
 
 SHUTDOWN: Final = 0x8004587D
 WITHOUT_FLUSH: Final = struct.pack("I", 2)

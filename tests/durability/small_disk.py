@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.durability.power import own_mounts
-from tests.requirements import require_programs, unavailable
+from tests.support.requirements import require_programs, unavailable
 
 PAGE = 4096
 _FUSE_DISKS = {

@@ -21,10 +21,10 @@ from tests.durability.crashes import BUCKET, load_until, start_with_bucket
 from tests.durability.doctor import SMALL, doctor, served
 from tests.durability.load import ValidStates, Writer
 from tests.durability.small_disk import small_disk
-from tests.node_fixtures import unstarted_node  # noqa: F401
-from tests.process import NodeProcess
-from tests.requirements import require_root
-from tests.stored_blocks import stored_blocks
+from tests.support.node_fixtures import unstarted_node  # noqa: F401
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_root
+from tests.support.stored_blocks import stored_blocks
 
 KILLS = 5
 

@@ -21,8 +21,8 @@ from garage_lite.node import METALOG
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.durability.crashes import BUCKET, start_with_bucket
-from tests.process import NodeProcess
-from tests.stored_blocks import stored_blocks
+from tests.support.process import NodeProcess
+from tests.support.stored_blocks import stored_blocks
 
 ROTS = 12
 METADATA_CHECKS = {"log", "segment", "manifest", "counter", "row"}

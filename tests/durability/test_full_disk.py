@@ -17,9 +17,9 @@ import pytest
 
 from tests.durability.load import listed
 from tests.durability.small_disk import fill_up, free_bytes, small_disk
-from tests.process import NodeProcess
-from tests.sigv4 import Client, Reply
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.sigv4 import Client, Reply
+from tests.support.waiting import until
 
 BUCKET = "full"
 DISK_MIB = 128

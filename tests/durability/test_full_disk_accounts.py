@@ -7,8 +7,8 @@ import pytest
 from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
-from tests.process import Key
-from tests.sigv4 import Client
+from tests.support.process import Key
+from tests.support.sigv4 import Client
 from tests.web.console.visitor import Visitor, new_member
 
 

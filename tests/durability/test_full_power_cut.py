@@ -24,8 +24,8 @@ from tests.durability.crashes import start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, putting
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up
-from tests.process import NodeProcess
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.waiting import until
 
 DISK_MIB = int(os.environ.get("FULL_DISK_MIB", "400"))
 SMALL_BYTES = 2900

@@ -16,13 +16,13 @@ from garage_lite.services.transfer.importing.record import FolderAccess
 from garage_lite.services.transfer.importing.service import Imports
 from tests.durability.small_disk import small_disk
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
-from tests.requirements import require_programs, require_root
 from tests.services.transfer.importing.folders import (
     before_reading,
     failures,
     importing_node,  # noqa: F401
     write_files,
 )
+from tests.support.requirements import require_programs, require_root
 
 KINDS = {
     "ext4": (["mkfs.ext4", "-q"], "ext4"),

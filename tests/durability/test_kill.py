@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.durability.crashes import survive
-from tests.node_fixtures import unstarted_node  # noqa: F401
-from tests.process import NodeProcess
+from tests.support.node_fixtures import unstarted_node  # noqa: F401
+from tests.support.process import NodeProcess
 
 
 @pytest.mark.timeout(600)

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.durability.load import ABSENT, ValidStates, digest, settle
-from tests.sigv4 import Client, Signer
+from tests.support.sigv4 import Client, Signer
 
 STORED = {"/b/kept": b"kept", "/b/revived": b"old", "/b/changed": b"other"}
 

@@ -10,10 +10,10 @@ import pytest
 from tests.durability.hostile_key import MIB, HostileKey
 from tests.durability.small_disk import fill_up, free_bytes
 from tests.durability.small_nodes import nodes_on_small_disks
-from tests.process import Key
 from tests.release.nodes import ROOT
 from tests.release.released_code import extract_release
-from tests.waiting import until
+from tests.support.process import Key
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(400)
 

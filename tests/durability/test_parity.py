@@ -9,9 +9,9 @@ import pytest
 
 from tests.durability.crashes import BUCKET, start_with_bucket
 from tests.durability.doctor import SMALL, doctor, served
-from tests.node_fixtures import unstarted_node  # noqa: F401
-from tests.process import Key, NodeProcess
-from tests.waiting import until
+from tests.support.node_fixtures import unstarted_node  # noqa: F401
+from tests.support.process import Key, NodeProcess
+from tests.support.waiting import until
 
 REPAIRED = "returned bad data"
 

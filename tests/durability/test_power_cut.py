@@ -12,7 +12,7 @@ import pytest
 
 from tests.durability.crashes import survive
 from tests.durability.power import cut_power, disk
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 DISK_MIB = 2000
 

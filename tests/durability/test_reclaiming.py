@@ -12,17 +12,17 @@ import pytest
 
 from garage_lite.core.block.space import is_low
 from garage_lite.core.disk.pack.compaction import RESERVE_MIB
-from tests import process
 from tests.durability.crashes import start_with_bucket
 from tests.durability.large_objects import BUCKET, MIB, Work, check, delete, putting
 from tests.durability.power import cut_power, disk
 from tests.durability.small_disk import fill_up, free_bytes, fuse_disk, small_disk
-from tests.process import NodeProcess
 from tests.release.nodes import program
 from tests.release.released_code import extract_release
-from tests.requirements import require_programs
-from tests.stored_blocks import pack_bytes, pack_files, single_files
-from tests.waiting import until
+from tests.support import process
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs
+from tests.support.stored_blocks import pack_bytes, pack_files, single_files
+from tests.support.waiting import until
 
 DISK_MIB = 128
 SMALL_BYTES = 8000

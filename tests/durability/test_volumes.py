@@ -14,12 +14,12 @@ import pytest
 from tests.durability.power import own_mounts
 from tests.durability.small_disk import fill_up, fuse_disk, small_disk
 from tests.e2e.appliance import Appliance
-from tests.foreign_entries import litter
-from tests.process import Key, NodeProcess, without_secret
-from tests.requirements import require_programs, require_root
 from tests.services.backup.machine import Machine, examples
-from tests.volume_process import VolumeProcess
-from tests.waiting import until
+from tests.support.foreign_entries import litter
+from tests.support.process import Key, NodeProcess, without_secret
+from tests.support.requirements import require_programs, require_root
+from tests.support.volume_process import VolumeProcess
+from tests.support.waiting import until
 
 KEY = Key("admin", "a long password")
 OBJECTS = {"large": os.urandom(2_500_000), "a:b?": b"name", "A": b"upper", "a": b"lower"}

@@ -14,8 +14,8 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 from tests.e2e.browser import NAME, PASSWORD
-from tests.process import Key, NodeProcess, free_ports
-from tests.waiting import until
+from tests.support.process import Key, NodeProcess, free_ports
+from tests.support.waiting import until
 
 START_SECONDS_MAX = 120
 """Startup timeout, generous enough for a busy machine."""

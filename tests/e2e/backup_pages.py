@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, picture
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
-from tests.waiting import until
+from tests.support.waiting import until
 
 NEW_PASSWORD = "another long passphrase"
 SLOW = {"timeout": 60_000}

@@ -28,7 +28,7 @@ from playwright.sync_api import (
 )
 
 from garage_lite.web.server_messages import messages_in, translations
-from tests.host_network import stable_addresses
+from tests.support.host_network import stable_addresses
 
 NAME: Final = "garage.local"
 PASSWORD: Final = "correct horse battery"

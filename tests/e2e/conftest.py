@@ -13,8 +13,8 @@ from playwright.sync_api import Browser, Page, sync_playwright
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NAME, PASSWORD, Watched, launch, opened
-from tests.process import NodeProcess
-from tests.requirements import require_programs
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs
 
 TEST_SECONDS_MAX = 300
 

@@ -21,7 +21,7 @@ from playwright.sync_api import Locator, Page, Playwright, expect
 from garage_lite.web.i18n import translate
 from tests.cluster.machines import Machine
 from tests.e2e.browser import NAME, PASSWORD, Watched, launch, opened
-from tests.waiting import until
+from tests.support.waiting import until
 
 SLOW_MS = 240_000
 """Timeout for what takes a node's start or a layout change, on a busy machine."""

@@ -8,7 +8,7 @@ import sys
 from urllib.parse import urlencode, urlsplit
 
 from tests.cluster.machines import Machine
-from tests.waiting import until
+from tests.support.waiting import until
 
 _LOOKUP = (sys.executable, "-m", "tests.e2e.mdns_lookup")
 

@@ -12,7 +12,7 @@ from tests.e2e.appliance import START_SECONDS_MAX
 from tests.e2e.client import Client
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from tests.cluster.agreement import settle
 from tests.cluster.shared_clock import SharedClock
 from tests.e2e.backup_pages import SLOW, look, press, running_box
 from tests.e2e.browser import PASSWORD, opened, picture
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console import visitor
 
 ORIGINALS = {f"{2020 + n % 3}/{n}.doc": random.Random(n).randbytes(50 * n + 9) for n in range(300)}

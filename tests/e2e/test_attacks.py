@@ -10,7 +10,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.e2e.browser import NAME, PASSWORD, Watched, opened
 from tests.e2e.conftest import ConsoleNode
-from tests.process import free_ports
+from tests.support.process import free_ports
 
 HOSTILE = b"<!doctype html><title>A harmless page</title><h1>Kittens</h1>"
 ATTACK = """

@@ -34,7 +34,7 @@ from tests.e2e.backup_pages import (
 from tests.e2e.browser import PASSWORD, opened, picture
 from tests.privileged.host import SimDisk
 from tests.services.friends.two_nodes import back_up, befriended, shown
-from tests.waiting import until
+from tests.support.waiting import until
 
 CONTENT = random.Random(1).randbytes(2_500_000)
 

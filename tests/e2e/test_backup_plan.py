@@ -11,8 +11,8 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.backup_pages import SLOW, from_menu, press, schedule
 from tests.e2e.browser import PASSWORD
 from tests.e2e.rescue import look
-from tests.process import REGION
 from tests.services.backup.machine import BUCKET, Machine
+from tests.support.process import REGION
 
 pytestmark = pytest.mark.timeout(600)
 KEPT = {

@@ -14,7 +14,7 @@ from tests.e2e.browser import check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.privileged.host import SimBox, SimPrivilegedService
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import PASSWORD, check_accessible, confirm, picture
 from tests.e2e.client import Client
-from tests.process import REGION
-from tests.waiting import until
+from tests.support.process import REGION
+from tests.support.waiting import until
 
 _LOCAL_TIME = "ms => new Date(ms).toLocaleString('sv').replace(' ', 'T').replace(/:00$/, '')"
 

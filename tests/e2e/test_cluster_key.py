@@ -9,7 +9,7 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.appliance import Appliance
 from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
-from tests.process import Key
+from tests.support.process import Key
 
 
 def client_of(box):

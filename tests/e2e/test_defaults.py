@@ -20,7 +20,7 @@ from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.backup_pages import SLOW, press, running_box
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, confirm, opened, picture
 from tests.privileged.host import SimDisk
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import Visitor
 
 

@@ -20,8 +20,8 @@ from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, pi
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.wizard_pages import see
 from tests.privileged.host import TB, SimDisk
-from tests.requirements import unavailable
-from tests.waiting import until
+from tests.support.requirements import unavailable
+from tests.support.waiting import until
 
 UUID = "aaaaaaaa-0000-4000-8000-000000000000"
 OURS = {"file_system": "ext4", "label": "garage-lite", "uuid": UUID, "in_partition": False}

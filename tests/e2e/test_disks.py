@@ -18,7 +18,7 @@ from tests.e2e.console_appliance import ConsoleAppliance
 from tests.e2e.rescue import look
 from tests.e2e.supervised import box, ended_with, machine, store_a_file, wait_for
 from tests.privileged.host import SimBox
-from tests.waiting import until
+from tests.support.waiting import until
 
 __all__ = ["box", "machine"]
 

@@ -10,8 +10,8 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
-from tests.requirements import require_programs
 from tests.services.certificates.pebble import DOMAIN, Pebble, PublicNode, fetch, is_listening
+from tests.support.requirements import require_programs
 
 ORDER_MS = 120_000
 

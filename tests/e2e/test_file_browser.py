@@ -20,7 +20,7 @@ from tests.e2e.browser import (
     prefer_lists,
 )
 from tests.e2e.client import Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 JULY = 1_752_494_400
 

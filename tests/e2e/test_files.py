@@ -13,7 +13,7 @@ from playwright.sync_api import Page, Request, Route, expect
 from tests.e2e.browser import NARROW, WIDE, Watched, confirm, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
-from tests.waiting import until
+from tests.support.waiting import until
 
 MIB = 1 << 20
 FILM_BYTES = 1 << 30

@@ -22,8 +22,8 @@ from tests.e2e.default_boxes import (
     switch_on_with_browser,
     upload_in_browser,
 )
-from tests.requirements import require_programs
-from tests.tiers import ROOT
+from tests.support.requirements import require_programs
+from tests.support.tiers import ROOT
 
 FILE = "marker-in-a-name.bin"
 WIPE = """

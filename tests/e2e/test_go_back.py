@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.backup_pages import look, press
 from tests.e2e.browser import PASSWORD, confirm, picture
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import Visitor, with_space
 
 NUMBERS = count()

@@ -10,8 +10,8 @@ from playwright.sync_api import Browser, expect
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.console_appliance import ConsoleAppliance
-from tests.requirements import require_programs, require_root
-from tests.waiting import until
+from tests.support.requirements import require_programs, require_root
+from tests.support.waiting import until
 
 AS_PI_5 = """
 mount -t tmpfs none /sys/firmware && mount -t tmpfs none /sys/bus/platform/drivers

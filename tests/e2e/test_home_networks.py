@@ -15,8 +15,8 @@ from tests.e2e.browser import NAME, PASSWORD, launch, opened
 from tests.e2e.default_boxes import SLOW_MS, Box, chromium_on, open_first_files, press, t
 from tests.e2e.networks import add_addresses, look_up, post_form, remove_ipv4, run_on
 from tests.e2e.photos import noisy
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 IPV4_GROUP, IPV6_GROUP = "224.0.0.251", "ff02::fb"
 

@@ -3,7 +3,7 @@
 from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, picture
-from tests.process import free_ports
+from tests.support.process import free_ports
 from tests.web.console.visitor import new_member, publish
 
 

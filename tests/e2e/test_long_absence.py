@@ -40,10 +40,10 @@ from tests.e2e.default_boxes import (
     t,
     type_into,
 )
-from tests.process import CLIENT_PATH
-from tests.requirements import require_programs
-from tests.tiers import ROOT
-from tests.waiting import until
+from tests.support.process import CLIENT_PATH
+from tests.support.requirements import require_programs
+from tests.support.tiers import ROOT
+from tests.support.waiting import until
 
 BUCKETS = {"files": "web", "plain": "services"}
 """The package that each bucket gets. Only the wizard's `files` keeps deleted files in a bin."""

@@ -28,7 +28,7 @@ from tests.e2e.backup_pages import (
 )
 from tests.e2e.browser import PASSWORD, opened
 from tests.services.transfer.proxy import FaultyProxy, pass_through
-from tests.waiting import until
+from tests.support.waiting import until
 
 CONTENT = random.Random(1).randbytes(3_000_000)
 PASSPHRASE = "seven swans guard a quiet harbour"

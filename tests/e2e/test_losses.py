@@ -13,9 +13,9 @@ from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.rescue import NAME, look, make_node
-from tests.process import PROGRAM
-from tests.stored_blocks import pack_files
-from tests.waiting import until
+from tests.support.process import PROGRAM
+from tests.support.stored_blocks import pack_files
+from tests.support.waiting import until
 
 __all__ = ["make_node"]
 

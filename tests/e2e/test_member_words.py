@@ -9,7 +9,7 @@ from playwright.sync_api import expect
 from garage_lite.web.i18n import DIRECTORY, texts
 from tests.e2e.browser import opened
 from tests.e2e.client import Client
-from tests.waiting import until
+from tests.support.waiting import until
 
 WORD = re.compile(r"(?<![{\w-])buckets?\b(?![}-])", re.I)
 """It leaves out placeholders and names such as my-bucket."""

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser import check_accessible, picture
 from tests.e2e.client import Client
 from tests.notifications.receiver import receiver
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 

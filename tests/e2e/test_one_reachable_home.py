@@ -13,9 +13,9 @@ from tests.cluster.home_router import FRIEND, INSIDE, PCP_ONLY, homes
 from tests.e2e.browser import PASSWORD, check_accessible, launch, opened, picture
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.default_boxes import log_in, open_panel, press, see_title, t, type_into
-from tests.process import NodeProcess
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 NEW_OUTSIDE = "8.8.4.2"
 """With the address that the hub saw, the survivors would connect as soon as the port is open."""

@@ -9,7 +9,7 @@ from tests.e2e.backup_pages import running_box, usb_disk
 from tests.e2e.browser import NAME, PASSWORD
 from tests.e2e.webdriver import driving
 from tests.privileged.host import SimDisk
-from tests.waiting import until
+from tests.support.waiting import until
 
 DIALOG = "//dialog[@open]"
 MAIN_BUTTON = "//*[contains(@class, 'primary')][not(@disabled)]"

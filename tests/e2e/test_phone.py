@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, check_fits, opened, picture
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import PASSWORD, new_member
 
 pytestmark = pytest.mark.timeout(600)

@@ -8,14 +8,14 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from tests import process
 from tests.e2e.browser import NAME, check_accessible, check_fits, confirm, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.photos import Traffic, noisy, video, with_exif
-from tests.thumbnail_service import SOCKET_VARIABLE, run_libvips, stand_in
-from tests.thumbnail_service import photo as made_photo
-from tests.waiting import until
+from tests.support import process
+from tests.support.thumbnail_service import SOCKET_VARIABLE, run_libvips, stand_in
+from tests.support.thumbnail_service import photo as made_photo
+from tests.support.waiting import until
 
 DESKTOP = {"viewport": {"width": 1280, "height": 800}}
 PHONE = {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touch": True}

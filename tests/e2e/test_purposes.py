@@ -12,7 +12,7 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, opened, picture
 from tests.e2e.wizard_pages import ICON, box, open_options
-from tests.process import Key
+from tests.support.process import Key
 
 __all__ = ["box"]
 

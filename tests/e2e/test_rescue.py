@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
 from tests.e2e.rescue import NAME, look, make_node
-from tests.process import free_ports
+from tests.support.process import free_ports
 
 __all__ = ["make_node"]
 

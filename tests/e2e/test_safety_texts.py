@@ -10,7 +10,7 @@ from playwright.sync_api import expect
 from garage_lite.core.layout.zones import existing_spelling
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.client import Client
-from tests.stored_blocks import stored_blocks
+from tests.support.stored_blocks import stored_blocks
 
 
 def test_one_copy_and_the_kit_are_described_as_they_are(page, node):

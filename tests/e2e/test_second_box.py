@@ -14,8 +14,8 @@ from playwright.sync_api import Browser, Page, expect
 from tests.cluster.agreement import settle
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, opened, picture
-from tests.process import NodeProcess, without_secret
-from tests.waiting import until
+from tests.support.process import NodeProcess, without_secret
+from tests.support.waiting import until
 
 
 @pytest.fixture

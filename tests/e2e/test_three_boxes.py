@@ -29,7 +29,7 @@ from tests.e2e.default_boxes import (
     type_into,
     upload_in_browser,
 )
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 SPARE_NAME = "garage-4.local"
 

@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NARROW, check_accessible, check_fits, in_french, picture
 from tests.e2e.client import Client
-from tests.process import Key, NodeProcess
+from tests.support.process import Key, NodeProcess
 
 MARKUP = "<b>bold</b>"
 

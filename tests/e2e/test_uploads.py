@@ -15,8 +15,8 @@ from playwright.sync_api import expect
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
-from tests.seeds import SEED_OFFSET
-from tests.waiting import until
+from tests.support.seeds import SEED_OFFSET
+from tests.support.waiting import until
 
 MIB = 1 << 20
 CAFE, MAC_CAFE = "caf\u00e9", "cafe\u0301"

@@ -14,8 +14,8 @@ from tests.cluster.machines import home_network
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
 from tests.e2e.default_boxes import Box, chromium_on, open_first_files, press, t
 from tests.e2e.networks import add_addresses, post_form, remove_ipv4, run_on
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 OWN_NAME, TAILSCALE_NAME = "nas.vpn.example.org", "garage.tail1234.ts.net"
 FRONT = """

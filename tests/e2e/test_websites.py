@@ -6,7 +6,7 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NAME, check_accessible, check_fits, picture
-from tests.process import free_ports
+from tests.support.process import free_ports
 
 FILES = {
     "index.html": b"""<!doctype html><link rel=icon href="data:,"><link rel=stylesheet href=/a.css>

@@ -9,7 +9,7 @@ from playwright.sync_api import Browser, expect
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, SECONDS_MAX, opened
 from tests.e2e.wizard_user import Person, box
-from tests.waiting import until
+from tests.support.waiting import until
 
 __all__ = ["box"]
 

@@ -20,9 +20,9 @@ from typing import Any
 
 import environment
 from tests.e2e.browser import SCREENS
-from tests.process import free_ports
-from tests.requirements import require_programs
-from tests.waiting import until
+from tests.support.process import free_ports
+from tests.support.requirements import require_programs
+from tests.support.waiting import until
 
 
 class Driver:

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.fuzz.run import TARGETS
-from tests.seeds import SEED_OFFSET
+from tests.support.seeds import SEED_OFFSET
 
 RUNS = 5000
 HAS_WHEEL = platform.machine() == "x86_64" and sys.version_info < (3, 14)

@@ -19,7 +19,7 @@ from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from tests.core.health.services import observing
 from tests.notifications.receiver import receiver
 from tests.notifications.targets import connect, delete, hook, keys_of
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import lone
 
 __all__ = ["hook", "lone"]

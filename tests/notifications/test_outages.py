@@ -11,7 +11,7 @@ from garage_lite.services.notifications.sender import deliver_events
 from tests.notifications.targets import connect, delete, hook, keys_of
 from tests.outgoing.outages import BUG, FAILURES, outage
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy, pass_through, respond
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import lone
 
 __all__ = ["hook", "lone"]

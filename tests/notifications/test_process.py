@@ -12,8 +12,8 @@ from botocore.config import Config
 
 from garage_lite.cli import main
 from tests.notifications.receiver import receiver
-from tests.process import REGION, NodeProcess
-from tests.waiting import until
+from tests.support.process import REGION, NodeProcess
+from tests.support.waiting import until
 
 
 @pytest.mark.timeout(300)

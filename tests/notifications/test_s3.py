@@ -16,7 +16,7 @@ from garage_lite.core.store import notifications
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.settings import SharedSettings
 from tests.core.workers.expiration import Expiring, rule
-from tests.sigv4 import UNSIGNED
+from tests.support.sigv4 import UNSIGNED
 from tests.web.world import request_bytes
 
 MINIO = "arn:minio:sqs::hook:webhook"

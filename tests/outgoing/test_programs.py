@@ -12,10 +12,10 @@ from garage_lite.services.certificates.lego import Lego, OrderFailed
 from garage_lite.services.certificates.settings import HTTP_01, HttpsSettings
 from garage_lite.system import SystemEntropy
 from tests.outgoing.servers import CALLERS, NAME, configure, http_server, outcome, proxy_server
-from tests.process import NodeProcess, free_ports
-from tests.requirements import require_programs
 from tests.services.certificates.pebble import is_listening
-from tests.waiting import until_async
+from tests.support.process import NodeProcess, free_ports
+from tests.support.requirements import require_programs
+from tests.support.waiting import until_async
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(300)]
 

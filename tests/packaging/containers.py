@@ -14,9 +14,9 @@ from typing import Any, NamedTuple
 
 import environment
 from builders import container, freezing
-from tests.process import READY_SECONDS_MAX
-from tests.requirements import require_programs, require_root, unavailable
-from tests.waiting import until
+from tests.support.process import READY_SECONDS_MAX
+from tests.support.requirements import require_programs, require_root, unavailable
+from tests.support.waiting import until
 
 DEFAULT, NONROOT = "", "-nonroot"
 DOCKER_CAPABILITIES = [

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.packaging.containers import Container, Image, apply_fs_group
-from tests.waiting import until
+from tests.support.waiting import until
 
 Manifest = dict[str, Any]
 

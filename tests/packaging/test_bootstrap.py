@@ -17,8 +17,8 @@ import pytest
 
 from environment import NEWEST_PYTHON
 from tests.cluster.machines import Machine, machines
-from tests.requirements import require_programs, unavailable
-from tests.waiting import until
+from tests.support.requirements import require_programs, unavailable
+from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 TREE = ("garage_lite", "packaging", "pyproject.toml", "README.md", "LICENSE")

@@ -22,7 +22,7 @@ from tests.packaging.containers import (
     archive,
     built_image,
 )
-from tests.waiting import until
+from tests.support.waiting import until
 
 VERSION = freezing.version()
 SERVICE = yaml.safe_load(shown("../container", "yaml"))["services"]["garage-lite"]

@@ -17,8 +17,8 @@ import environment
 from builders import container, freezing
 from tests.packaging.containers import NONROOT, built_image
 from tests.packaging.pods import Kubelet, only
-from tests.requirements import unavailable
-from tests.waiting import until
+from tests.support.requirements import unavailable
+from tests.support.waiting import until
 
 CHART = environment.ROOT / "packaging" / "helm" / "garage-lite"
 CONTENT = "x" * 10_000

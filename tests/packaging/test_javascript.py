@@ -4,7 +4,7 @@ import pytest
 
 import javascript
 from environment import ROOT
-from tests.requirements import unavailable
+from tests.support.requirements import unavailable
 
 STATIC = "garage_lite/web/console/static"
 OLDER_FILES = 126

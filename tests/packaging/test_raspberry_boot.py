@@ -30,7 +30,7 @@ from image.boot.config_txt import SECTOR_BYTES
 from image.boot.decisions import Verdict
 from image.boot.loader import Selection
 from image.boot.updates import Updates
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 OLD, NEW, LATER = "6.12.9+deb13-arm64", "6.12.10+deb13-arm64", "6.12.11+deb13-arm64"
 TREE = system.HERE / "tree"

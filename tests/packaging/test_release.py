@@ -16,7 +16,7 @@ import release
 from armv7 import compiling
 from builders import freezing, packages, publisher, roots, wheels
 from checks import armtest, repeattest
-from tests.requirements import unavailable
+from tests.support.requirements import unavailable
 
 ROOT = Path(__file__).parent.parent.parent
 

@@ -13,7 +13,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.services.system_update.facts import Facts, read_facts
 from image import system
 from tests.packaging.debian_box import DebianBox
-from tests.requirements import require_root
+from tests.support.requirements import require_root
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(900)]
 

@@ -21,12 +21,12 @@ from builders.cache import Cache
 from checks import installtest
 from garage_lite.core.model.thumbnail_images import jpeg_size
 from image import system
-from tests import process
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.photos import with_exif
-from tests.requirements import require_programs, require_root
-from tests.thumbnail_service import SOCKET_VARIABLE, UNITS, photo
+from tests.support import process
+from tests.support.requirements import require_programs, require_root
+from tests.support.thumbnail_service import SOCKET_VARIABLE, UNITS, photo
 
 pytestmark = pytest.mark.timeout(900)
 

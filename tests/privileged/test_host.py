@@ -10,7 +10,7 @@ from garage_lite.privileged.commands import LocalSystem
 from garage_lite.privileged.host import NETWORKS_MAX, HostControl, with_network
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 NOW = 1_800_000_000
 CONFIG = "/etc/wpa_supplicant/wpa_supplicant-wlan0.conf"

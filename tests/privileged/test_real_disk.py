@@ -13,7 +13,7 @@ import pytest
 from garage_lite.privileged.commands import CommandResult, LocalSystem
 from garage_lite.privileged.disks import Disks, Owner
 from garage_lite.privileged.protocol import Refused
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 SIZE = 64 * 2**20
 DEVICE = "/dev/sda"

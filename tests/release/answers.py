@@ -13,8 +13,8 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from tests.process import REGION
 from tests.release.nodes import request
+from tests.support.process import REGION
 
 _VOLATILE_HEADERS = {"date", "server", "connection", "x-amz-request-id", "x-amz-id-2"}
 

@@ -14,8 +14,8 @@ from tests.release.dataset import MIB, Dataset, noise, text
 from tests.release.features import LINK_SECONDS, SSE_S3, WEBHOOK
 from tests.release.nodes import TreeNode, post_form
 from tests.release.people import add_second_factor, utc_between_writes
-from tests.stored_blocks import pack_files
-from tests.waiting import until
+from tests.support.stored_blocks import pack_files
+from tests.support.waiting import until
 from tests.web.console.visitor import Visitor
 
 FRIEND_ADDRESSES = {"owner": ("127.21.1.1", 11_901), "host": ("127.21.1.2", 11_901)}

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from tests.release.answers import completion_xml
 from tests.release.dataset import FAR_FUTURE, MIB, Dataset, noise, text
 from tests.release.nodes import TreeNode, console_session, post_form
-from tests.waiting import until
+from tests.support.waiting import until
 
 CENTURY_DAYS = 36_500
 LINK_SECONDS = 3 * CENTURY_DAYS * 86_400

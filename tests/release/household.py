@@ -16,7 +16,7 @@ from tests.release.backups import set_up
 from tests.release.dataset import noise
 from tests.release.nodes import TreeNode
 from tests.services.transfer.importing.folders import write_files
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.dav.client import Dav, date_body
 from tests.web.console.visitor import PASSWORD, with_space
 

@@ -19,8 +19,8 @@ from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.log_targets import RELEASED
-from tests.process import ADMIN_TOKEN
 from tests.release.nodes import ROOT, TreeNode, request
+from tests.support.process import ADMIN_TOKEN
 
 PACKAGE = ROOT / "garage_lite"
 

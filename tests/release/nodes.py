@@ -11,9 +11,9 @@ from urllib.parse import urlencode
 from tests.cluster.machines import Machine
 from tests.cluster.processes import ClusterNode
 from tests.e2e.appliance import Appliance
-from tests.process import free_ports
-from tests.sigv4 import Reply
-from tests.waiting import until
+from tests.support.process import free_ports
+from tests.support.sigv4 import Reply
+from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 LOOPBACK = Machine("127.0.0.1")

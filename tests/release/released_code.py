@@ -9,7 +9,7 @@ import pytest
 
 from tests.release.archives import RELEASES, extract
 from tests.release.nodes import ROOT
-from tests.requirements import require_programs, unavailable
+from tests.support.requirements import require_programs, unavailable
 
 
 def extract_release(commit, directory, paths=("garage_lite",)):

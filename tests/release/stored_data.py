@@ -14,7 +14,7 @@ from tests.release.answers import completion_xml, send
 from tests.release.archives import RELEASES, unpack
 from tests.release.features import FeatureDataset
 from tests.release.nodes import TreeNode, WizardNode, post_form, wait_until_healthy
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 @pytest.fixture(params=RELEASES)

@@ -12,8 +12,8 @@ from tests.release.dataset import noise
 from tests.release.features import FeatureDataset
 from tests.release.nodes import ROOT, TreeNode
 from tests.release.released_code import shared_tree
-from tests.thumbnail_images import jpeg
-from tests.waiting import until
+from tests.support.thumbnail_images import jpeg
+from tests.support.waiting import until
 from tests.web.console.visitor import new_member
 
 LEVEL_3_RELEASE = "cd694862"

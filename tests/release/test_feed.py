@@ -5,9 +5,9 @@ import pytest
 from garage_lite.updates.manifest import MANIFEST_NAME
 from tests.packaging.stand_ins import Publishing, gnupg
 from tests.release.released_code import shared_tree
+from tests.support.waiting import until
 from tests.updates.programs import KEY, QUICK, ROOT, Box, make_program
 from tests.updates.releases import serving_releases
-from tests.waiting import until
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(900)]
 AT_ANY_HOUR = {

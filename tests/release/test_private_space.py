@@ -1,8 +1,8 @@
 """Tests a private space that 0.3.0 made, and a device's key on a node of that release."""
 
-from tests.process import Key
 from tests.release.nodes import ROOT, TreeNode
 from tests.release.released_code import shared_tree
+from tests.support.process import Key
 from tests.web.console.visitor import PASSWORD, with_space
 
 

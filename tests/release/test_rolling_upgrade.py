@@ -28,7 +28,7 @@ from tests.release.nodes import (
     wait_until_healthy,
 )
 from tests.release.released_code import released_tree
-from tests.sigv4 import Client
+from tests.support.sigv4 import Client
 
 __all__ = ["released_tree"]
 

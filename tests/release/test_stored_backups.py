@@ -14,7 +14,7 @@ from tests.release.people_checks import LONG_SESSIONS, check_second_factor, with
 from tests.release.released_code import shared_tree
 from tests.release.stored_data import refusing, taking_turns
 from tests.services.backup.machine import command
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.tier("slow")
 with_friends = pytest.mark.parametrize("release", releases_with("friends"))

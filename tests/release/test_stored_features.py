@@ -17,7 +17,7 @@ from tests.release.people_checks import LONG_SESSIONS, check_people, check_sessi
 from tests.release.released_code import shared_tree
 from tests.release.stored_data import Client, check_login, single, start, three_nodes
 from tests.services.backup.machine import command
-from tests.waiting import until
+from tests.support.waiting import until
 
 __all__ = ["single", "three_nodes"]
 

@@ -5,13 +5,13 @@ from contextlib import closing
 import pytest
 
 from tests.clients.conftest import Site, boto_client
-from tests.process import Key
 from tests.release.archives import releases_with, unpack
 from tests.release.dataset import noise
 from tests.release.household import SCANNED_AT, SCANS, SPACE, running_reader, write_scans
 from tests.release.nodes import TreeNode
 from tests.release.stored_data import taking_turns
-from tests.waiting import until
+from tests.support.process import Key
+from tests.support.waiting import until
 from tests.web.console.dav.client import EXPLORER, FINDER, Dav
 from tests.web.console.visitor import Visitor
 

@@ -22,7 +22,7 @@ from tests.release.unfinished import (
     use_disks,
 )
 from tests.services.backup.machine import command
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import Visitor
 
 pytestmark = pytest.mark.tier("slow")

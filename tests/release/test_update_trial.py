@@ -26,13 +26,13 @@ from tests.clients.conftest import Site, boto_client
 from tests.cluster.processes import ProcessCluster
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
-from tests.process import READY_SECONDS_MAX
 from tests.release.archives import FORMAT_1_RELEASE, FORMAT_2_RELEASES, RELEASES, version_of
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import LOOPBACK, RPC_SECRET
 from tests.release.released_code import shared_tree
+from tests.support.process import READY_SECONDS_MAX
+from tests.support.waiting import until
 from tests.updates.programs import HOLD, KEY, QUICK, Box, Member, make_program, make_update
-from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 FORMATS = {FORMAT_1_RELEASE: 1} | dict.fromkeys(FORMAT_2_RELEASES, 2)

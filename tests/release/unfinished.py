@@ -11,9 +11,9 @@ from tests.release.backups import PASSPHRASE, set_up, until_backed_up
 from tests.release.dataset import noise
 from tests.release.features import SSE_S3
 from tests.release.nodes import TreeNode
-from tests.stored_blocks import pack_files
-from tests.thumbnail_images import jpeg, lossy
-from tests.waiting import until
+from tests.support.stored_blocks import pack_files
+from tests.support.thumbnail_images import jpeg, lossy
+from tests.support.waiting import until
 from tests.web.console.visitor import PASSWORD, new_member
 
 REMOTE_PORT = 11_903

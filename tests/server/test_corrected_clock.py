@@ -13,9 +13,9 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.server.main import _monitored_clock
 from tests.core.workers.folders.household import single_node
-from tests.objects import put
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, run
+from tests.support.objects import put
 
 pytestmark = pytest.mark.tier("medium")
 DAY_US = 86_400_000_000

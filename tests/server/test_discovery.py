@@ -29,7 +29,7 @@ from garage_lite.server.discovery import (
     KubernetesRegistry,
 )
 from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 NODE = NodeId(bytes(range(32)))
 NAME = f"garage:{NODE[:8].hex()}"

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from importlib.util import find_spec
 
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 from tests.web.certificates import make_certificate
 
 HANGS = """

@@ -18,7 +18,7 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.server.undervoltage import VoltageWatcher
 from garage_lite.web.admin.handlers.event_messages import sentence_of
 from tests.disks.machine import HandClock
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 DAY = 24 * 3600
 ALARM = "class/hwmon/hwmon1/in0_lcrit_alarm"

@@ -12,10 +12,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.seeds import SEED_OFFSET, seeds
 from tests.sim.harness.simulation import Violation, simulate
 from tests.sim.workloads.scenarios import EVERY_WORKLOAD
 from tests.sim.workloads.seeds import FOUND_FAULTS_LATE, seed_count
+from tests.support.seeds import SEED_OFFSET, seeds
 
 SEEDS = os.environ.get("CLUSTER_SEEDS", "")
 CHUNK = 20

@@ -10,7 +10,6 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.seeds import SEED_OFFSET, seeds
 from tests.sim.folders.busy import simulate_busy
 from tests.sim.folders.indexes import Indexes
 from tests.sim.folders.model import ADMIN, EDIT, FAMILY, FOLLOWS, PLAIN, READ, SECRET, Job, Place
@@ -23,6 +22,7 @@ from tests.sim.folders.mutants import (
 )
 from tests.sim.folders.simulated import scripted, simulate
 from tests.sim.folders.story import Story
+from tests.support.seeds import SEED_OFFSET, seeds
 
 STEPS = 25
 

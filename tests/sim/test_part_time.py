@@ -4,12 +4,12 @@ import pytest
 
 from garage_lite.core.block.scrub import INTERVAL_SPREAD_US, INTERVAL_US
 from garage_lite.core.model.rowkeys import Table
-from tests.seeds import SEED_OFFSET
 from tests.services.backup.world import FOLDER
 from tests.sim.harness.loop import run
 from tests.sim.year.part_time import RULE_DAYS, PartTimeBox
 from tests.sim.year.scale import scale_down
 from tests.sim.year.story import DAY
+from tests.support.seeds import SEED_OFFSET
 
 PAUSED = "lifecycle_paused"
 TEN_YEARS = 3650

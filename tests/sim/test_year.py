@@ -7,15 +7,15 @@ import random
 import pytest
 
 from garage_lite.services.backup.repository.pack import Kind
-from tests.mass_changes import alerts, answer
-from tests.objects import get_or_none
-from tests.seeds import SEED_OFFSET
 from tests.sim.harness.loop import run
 from tests.sim.year import checks
 from tests.sim.year.checks import GAP_SECONDS
 from tests.sim.year.model import PHOTO_BYTES, blocks_of
 from tests.sim.year.scale import PACK_BYTES, scale_down
 from tests.sim.year.story import DAY, HOUR, Friendship
+from tests.support.mass_changes import alerts, answer
+from tests.support.objects import get_or_none
+from tests.support.seeds import SEED_OFFSET
 
 log = logging.getLogger(__name__)
 

@@ -32,8 +32,8 @@ from garage_lite.updates.program import own_architecture
 from selftest import family, found
 from tests.cluster.processes import ClusterNode
 from tests.e2e.conftest import ConsoleNode
-from tests.process import STOP_SECONDS_MAX, NodeProcess, has_ended
-from tests.waiting import until
+from tests.support.process import STOP_SECONDS_MAX, NodeProcess, has_ended
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parent.parent.parent
 KEY = SigningKey(b"k" * 32)

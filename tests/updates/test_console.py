@@ -11,8 +11,8 @@ import pytest
 
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
+from tests.support.waiting import until
 from tests.updates.programs import NEW, OLD, Box, make_program, make_update
-from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 

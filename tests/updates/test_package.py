@@ -19,8 +19,8 @@ from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.privileged.host import INSTALLED, SimBox, SimPrivilegedService
+from tests.support.waiting import until
 from tests.updates.programs import FOLDER_SCRIPT, KEY, NEW, OLD, make_program, make_update
-from tests.waiting import until
 
 CONTENT = b"a package" * 100_000
 

@@ -14,7 +14,8 @@ import pytest
 from garage_lite.updates.plan import UpdateRecord, UpdateStage, decode
 from garage_lite.updates.program import installation_of
 from selftest import family
-from tests.process import has_ended
+from tests.support.process import has_ended
+from tests.support.waiting import until
 from tests.updates.programs import (
     HOLD,
     NEW,
@@ -25,7 +26,6 @@ from tests.updates.programs import (
     make_program,
     make_update,
 )
-from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "0.3.0"

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from garage_lite.core.model.access_keys import AccessKey
-from tests.sigv4 import Signer
+from tests.support.sigv4 import Signer
 from tests.web.world import REGION, Answer, S3World, request_bytes
 
 BOUNDARY = "----WebKitFormBoundary7MA4YWxkTrZu0gW"

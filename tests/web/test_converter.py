@@ -14,9 +14,9 @@ from garage_lite.core.store.files.service import Files
 from garage_lite.system import SystemClock
 from garage_lite.web import converter
 from tests.release.dataset import SSE_C
-from tests.thumbnail_images import frame, jpeg
-from tests.thumbnail_service import RESULT, stand_in
-from tests.waiting import until_async
+from tests.support.thumbnail_images import frame, jpeg
+from tests.support.thumbnail_service import RESULT, stand_in
+from tests.support.waiting import until_async
 from tests.web.s3.auth.policies import deny
 from tests.web.s3.auth.sample_requests import CONTENT
 from tests.web.s3.link_world import LinkWorld

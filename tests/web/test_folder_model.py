@@ -9,11 +9,11 @@ import pytest
 from tests.e2e.conftest import ConsoleNode
 from tests.release.nodes import program
 from tests.release.released_code import shared_tree
-from tests.seeds import SEED_OFFSET
 from tests.sim.folders.drives import LIMITED, Drive, DriveStory
 from tests.sim.folders.model import ADMIN, EDIT, FAMILY, PLAIN, READ, SECRET, WRITE, Place
 from tests.sim.folders.real import Real
 from tests.sim.folders.story import Story
+from tests.support.seeds import SEED_OFFSET
 
 pytestmark = pytest.mark.tier("slow")
 WITHOUT_INDEX = "b6d50217"

@@ -18,8 +18,8 @@ import pytest
 
 from garage_lite.web.s3.auth.signer import Signer, query_string
 from tests.e2e.conftest import ConsoleNode
-from tests.process import REGION, free_ports
-from tests.waiting import until
+from tests.support.process import REGION, free_ports
+from tests.support.waiting import until
 from tests.web.console.dav.client import basic
 from tests.web.console.visitor import new_member
 from tests.web.s3.auth.policies import deny

@@ -38,7 +38,7 @@ from garage_lite.web.s3.protocol.xml import Element, parse
 from garage_lite.web.s3.service import S3Service
 from tests.core.lone_buckets import lone_buckets
 from tests.core.store.world import OPTIONS, TestClock, World
-from tests.sigv4 import UNSIGNED, Signer
+from tests.support.sigv4 import UNSIGNED, Signer
 from tests.web.listener import listen
 
 REGION = "garage"

@@ -1,7 +1,7 @@
 """Loads the OpenAPI document of the Admin API from static/openapi.json.
 
-Every node serves the document for client generators. `python -m tests.reference` generates the file
-from the types in api/, so that a node needs neither their source nor memory for them.
+Every node serves the document for client generators. `python -m tests.support.reference` generates
+the file from the types in api/, so that a node needs neither their source nor memory for them.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.process import PROGRAM, REGION, NodeProcess
+from tests.support.process import PROGRAM, REGION, NodeProcess
 
 
 @pytest.fixture

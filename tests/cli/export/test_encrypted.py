@@ -9,7 +9,7 @@ from garage_lite.services.export.folder import MANIFEST
 from tests.cli.export.running_node import export, running  # noqa: F401
 from tests.release.dataset import MIB, noise
 from tests.services.export.folders import contents
-from tests.stored_blocks import file_contents
+from tests.support.stored_blocks import file_contents
 
 SECRET, PUBLIC = noise("secret", 24).hex().encode(), noise("public", 24).hex().encode()
 SSE = {"ServerSideEncryption": "AES256"}

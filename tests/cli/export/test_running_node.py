@@ -6,7 +6,7 @@ import threading
 from tests.cli.export.running_node import export, running
 from tests.release.dataset import MIB, noise
 from tests.services.export.folders import contents, files, records
-from tests.stored_blocks import stored_blocks
+from tests.support.stored_blocks import stored_blocks
 
 __all__ = ["running"]
 

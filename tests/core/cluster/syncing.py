@@ -23,7 +23,7 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.core.cluster.replicas import Member, Replicas, node_id
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 SHARED = [table for tables in SYNCED_TABLES.values() for table in tables] + [Table.INLINE]
 

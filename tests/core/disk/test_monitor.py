@@ -14,7 +14,7 @@ from garage_lite.core.ports import OpenMode
 from tests.core.blocks_on_disk import MemoryState
 from tests.disks.faulty_files import FaultyFiles
 from tests.sim.harness.files import SimFiles
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 class Clock:

@@ -15,7 +15,7 @@ from garage_lite.core.health.disks import STALL_SECONDS, DiskRole, DiskState
 from garage_lite.core.workers.high_water import _DataMark
 from garage_lite.server import restarts
 from tests.sim.harness.files import SimFiles
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 class HangingDisk:

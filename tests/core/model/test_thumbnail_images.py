@@ -4,7 +4,7 @@ import pytest
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.thumbnail_images import check_thumbnail, image_type
-from tests.thumbnail_images import extended, frame, jpeg, lossless, lossy, segment
+from tests.support.thumbnail_images import extended, frame, jpeg, lossless, lossy, segment
 
 
 def test_small_pictures_are_accepted() -> None:

@@ -29,7 +29,7 @@ from garage_lite.core.store.objects.sse_c import CustomerKey
 from tests.core.store.multipart.uploads import WHOLE, complete, create, put_all, store_part
 from tests.core.store.objects.customer_keys import KEY, OTHER
 from tests.core.store.world import BLOCK, World, pattern
-from tests.objects import Bytes
+from tests.support.objects import Bytes
 
 
 async def copy(

@@ -20,8 +20,8 @@ from garage_lite.core.store.objects import quotas
 from garage_lite.core.store.objects.delete import DeleteKey
 from tests.core.store.multipart.uploads import create
 from tests.core.store.world import World, pattern
-from tests.objects import Bytes, put_part
-from tests.waiting import until_async
+from tests.support.objects import Bytes, put_part
+from tests.support.waiting import until_async
 
 QUOTA = 30_000
 FREE = 20_000

@@ -17,8 +17,8 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
 from tests.core.store.multipart.uploads import complete, create, store_part
 from tests.core.store.world import BLOCK, OPTIONS, World, pattern
-from tests.objects import Bytes
-from tests.waiting import until_async
+from tests.support.objects import Bytes
+from tests.support.waiting import until_async
 
 KEYS = [b"a", b"b", b"b/c", b"\0", b"long" * 200]
 SIZES = [0, 1, 99, 100, 101, BLOCK, 2 * BLOCK + 1, 4 * BLOCK + 500]

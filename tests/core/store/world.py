@@ -47,8 +47,8 @@ from garage_lite.system import SystemEntropy
 from tests.core.blocks_on_disk import lone_blocks, open_packed
 from tests.core.lone_keyring import lone_keyring
 from tests.core.tables_on_disk import lone_tables
-from tests.objects import Bytes, put
-from tests.stored_blocks import Stored, stored_copies
+from tests.support.objects import Bytes, put
+from tests.support.stored_blocks import Stored, stored_copies
 
 BLOCK = 1000
 """Block size for tests, chosen so that objects with many blocks stay small."""

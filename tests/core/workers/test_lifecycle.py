@@ -27,7 +27,7 @@ from garage_lite.core.workers.lifecycle_scan import (
 )
 from garage_lite.core.workers.runtime.runner import WorkerState
 from tests.core.workers.expiration import Expiring, rule
-from tests.objects import put
+from tests.support.objects import put
 
 
 @pytest_asyncio.fixture

@@ -19,8 +19,8 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.node import Node
 from tests.core.cluster.block.block_cluster import BlockCluster, block_cluster
 from tests.core.workers.expiration import Memory
-from tests.objects import put
 from tests.sim.harness.loop import run
+from tests.support.objects import put
 
 DAY_S = 60
 NAME = "bucket"

@@ -23,7 +23,7 @@ from tests.core.cluster.block.block_cluster import (
     rows_of,
 )
 from tests.sim.harness.loop import run
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 BLOCK = named(noise(1, 100))
 ROWS = rows_of(BLOCK, 100, 1)

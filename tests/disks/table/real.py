@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.disks.namespace import MountNamespace
 from tests.disks.table import fuse_image
-from tests.process import NODE_ENVIRONMENT, PROGRAM
+from tests.support.process import NODE_ENVIRONMENT, PROGRAM
 
 BLOCK_BYTES = 4096
 

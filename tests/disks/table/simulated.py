@@ -9,7 +9,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from tests.process import NODE_ENVIRONMENT
+from tests.support.process import NODE_ENVIRONMENT
 
 _PROGRAM = "tests.disks.table.simulated_process"
 

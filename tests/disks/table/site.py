@@ -12,8 +12,8 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from tests.process import ADMIN_TOKEN, REGION, free_ports
-from tests.sigv4 import Client, Signer
+from tests.support.process import ADMIN_TOKEN, REGION, free_ports
+from tests.support.sigv4 import Client, Signer
 
 ANSWER_SECONDS = 60
 """How long S3 clients usually wait."""

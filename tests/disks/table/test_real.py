@@ -13,7 +13,7 @@ import pytest
 
 from tests.disks.table import cells
 from tests.disks.table.real import RealMachine
-from tests.requirements import require_programs, require_root
+from tests.support.requirements import require_programs, require_root
 
 pytestmark = pytest.mark.tier("slow")
 

@@ -23,9 +23,9 @@ from garage_lite.system import SystemEntropy
 from garage_lite.updates import freshness, key, package, program, trial
 from garage_lite.updates.manifest import MANIFEST_NAME, signed_header
 from garage_lite.updates.program import InstallKind, require_runnable
+from tests.support.waiting import until_async
 from tests.updates.programs import KEY, make_update, manifest_of
 from tests.updates.releases import key_change, keys, serving_releases, signed_feed
-from tests.waiting import until_async
 
 
 class Box:

@@ -5,9 +5,9 @@ import asyncio
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.sources.running import node_source
-from tests.objects import put
 from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, ignore
 from tests.sim.harness.cluster import Cluster, SimNode
+from tests.support.objects import put
 
 
 async def started(**options):

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.process import PROGRAM, NodeProcess
+from tests.support.process import PROGRAM, NodeProcess
 
 MANUAL = Path(__file__).parents[3] / "garage_lite/web/manual"
 BUCKET = "photos"

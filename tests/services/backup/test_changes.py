@@ -21,12 +21,12 @@ from garage_lite.services.backup.repository import keys, pack, tables
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.pack import Kind
 from garage_lite.services.backup.sources import source
-from tests.objects import get_or_none, put
 from tests.services.backup import cluster_world
 from tests.services.backup.packs import Offsite, pack_with
 from tests.services.backup.round_trip import restored, simulated
 from tests.services.backup.varied_data import MEDIUM, complete, upload_part_twice, write_varied
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, LOCATION, SimHost, content, ignore
+from tests.support.objects import get_or_none, put
 
 
 @pytest.fixture

@@ -24,13 +24,13 @@ from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.sources import cluster as cluster_source
-from tests.objects import Bytes, get_or_none, open_upload, put, put_multipart
 from tests.services.backup.cluster_world import back_up, change_objects, host_of, new_node, started
 from tests.services.backup.round_trip import OBJECTS, first_block, restored, simulated
 from tests.services.backup.world import content
 from tests.sim.harness.cluster import SimNode
 from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.network import LinkConditions
+from tests.support.objects import Bytes, get_or_none, open_upload, put, put_multipart
 
 PAST_DELETION = 1500
 """Seconds after which the rows and the blocks of a removed version are gone from every node."""

@@ -15,13 +15,13 @@ import pytest
 from garage_lite.services.backup.api import remote
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.web.admin.openapi import document
-from tests.process import PROGRAM
 from tests.release.nodes import ROOT, TreeNode, request
 from tests.release.released_code import released_tree  # noqa: F401
 from tests.services.backup.machine import BUCKET, command
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.world import SimHost, content
-from tests.waiting import until
+from tests.support.process import PROGRAM
+from tests.support.waiting import until
 from tests.web.admin.schema_check import Checker
 from tests.web.certificates import make_certificate
 

@@ -25,7 +25,6 @@ from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 from garage_lite.services.backup.sources import source as source_module
 from garage_lite.services.backup.sources.source import stopped_node
-from tests.objects import Bytes
 from tests.services.backup.round_trip import OBJECTS, backed_up, first_block, restored, simulated
 from tests.services.backup.world import (
     BLOCK_BYTES,
@@ -37,6 +36,7 @@ from tests.services.backup.world import (
     content,
     ignore,
 )
+from tests.support.objects import Bytes
 
 HOUR = 3600
 PAST_DELETION = 700

@@ -9,12 +9,12 @@ import pytest
 
 from garage_lite.services.backup.generations import format_utc
 from garage_lite.services.backup.location import Location
-from tests.objects import put
 from tests.services.backup.machine import command
 from tests.services.backup.packs import damage
 from tests.services.backup.varied_data import FILES, SECRET, VERSIONS, write_varied
 from tests.services.backup.world import FOLDER, SimHost
 from tests.sim.harness.loop import run
+from tests.support.objects import put
 
 
 def saved(host, directory):

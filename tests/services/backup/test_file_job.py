@@ -23,7 +23,6 @@ from garage_lite.services.backup.repository.backend import BackupFailed, Destina
 from garage_lite.services.backup.service import PendingListings
 from garage_lite.services.export.exporter import Exporter
 from garage_lite.services.export.folder import open_folder
-from tests.objects import Bytes, put
 from tests.services.backup.file_jobs import jobs_of, start
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
@@ -35,7 +34,8 @@ from tests.services.backup.schedules import (
 )
 from tests.services.backup.varied_data import doctor, objects_in
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
-from tests.waiting import until_async
+from tests.support.objects import Bytes, put
+from tests.support.waiting import until_async
 
 PHOTOS = {f"{number:02}": content(number, 1) for number in range(12)}
 OPTIONS = ScheduleOptions(add=True, passphrase="correct horse battery staple")

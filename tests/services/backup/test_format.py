@@ -9,11 +9,11 @@ from blake3 import blake3
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
-from tests.objects import put_multipart
 from tests.services.backup.independent_reader import Reader
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
+from tests.support.objects import put_multipart
 
 PLAIN, ENCRYPTED = Location(FOLDER), Location(FOLDER, "lamp füße", encrypt=True)
 

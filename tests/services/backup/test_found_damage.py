@@ -22,7 +22,7 @@ from tests.services.backup.file_jobs import start
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.schedules import DAY, run_all, serving
 from tests.services.backup.world import FOLDER, SimHost, content
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 BLOCK = first_block(content(1))
 

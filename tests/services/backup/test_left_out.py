@@ -12,10 +12,10 @@ from garage_lite.services.backup.left_out import BucketChanges, Named, choose, l
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.export.source import ExportFailed
-from tests.objects import put
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import run_all, serving
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
+from tests.support.objects import put
 
 OTHER = "/usb/other"
 FILMS = BucketChanges(["films"])

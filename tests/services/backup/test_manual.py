@@ -14,8 +14,8 @@ from garage_lite.web.admin.openapi import document
 from tests.cluster.processes import process_cluster
 from tests.durability.load import ValidStates, Writer, settle
 from tests.services.backup.machine import BUCKET, SECONDS_MAX, Machine, command, examples
-from tests.stored_blocks import file_contents
-from tests.waiting import until
+from tests.support.stored_blocks import file_contents
+from tests.support.waiting import until
 from tests.web.admin.schema_check import Checker
 
 COPY_BY_HAND = "A snapshot and a copy of the data directory"

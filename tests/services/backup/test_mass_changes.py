@@ -9,9 +9,9 @@ from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import Generation, Owner, Root, Summary
 from garage_lite.services.backup.sources.running import node_claimant
-from tests.mass_changes import answer, delete, make_home, names
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import LOCATION, SimHost
+from tests.support.mass_changes import answer, delete, make_home, names
 
 
 @pytest.mark.parametrize(

@@ -19,10 +19,10 @@ from garage_lite.services.backup.repository.pack import path_of
 from garage_lite.services.backup.restore import run as restore
 from garage_lite.services.backup.restore.run import DataMissing
 from garage_lite.services.export.source import Unreadable, entries
-from tests.objects import put
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.varied_data import doctor, read, rows_of, write_varied
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
+from tests.support.objects import put
 
 REPORT = "/node/meta/restore-report.txt"
 PHOTOS = {f"{number:02}": content(number, 1) for number in range(24)}

@@ -7,9 +7,9 @@ import re
 import pytest
 
 from tests.clients.conftest import Site, boto_client
-from tests.process import REGION
 from tests.services.backup.machine import BUCKET, Machine, command
-from tests.waiting import until
+from tests.support.process import REGION
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.tier("slow")
 PASSPHRASE = "tibo ramu kosa luni doga fimo lilo zuva"

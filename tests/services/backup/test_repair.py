@@ -21,7 +21,6 @@ from garage_lite.services.backup.files.job import NodeFileRestore
 from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.left_out import BucketChanges
 from garage_lite.services.backup.sources.source import stopped_node
-from tests.objects import get, put
 from tests.services.backup.file_jobs import jobs_of
 from tests.services.backup.machine import BUCKET, command
 from tests.services.backup.packs import damage
@@ -37,7 +36,8 @@ from tests.services.backup.schedules import (
 )
 from tests.services.backup.varied_data import doctor, write_varied
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content, ignore
-from tests.waiting import until, until_async
+from tests.support.objects import get, put
+from tests.support.waiting import until, until_async
 
 MISSING = LossKind.MISSING_BLOCKS
 

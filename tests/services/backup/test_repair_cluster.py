@@ -11,13 +11,13 @@ from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.files.job import NodeFileRestore
 from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.service import BackupService
-from tests.objects import get
 from tests.services.backup.cluster_world import change_objects, host_of, started
 from tests.services.backup.file_jobs import jobs_of
 from tests.services.backup.packs import damage
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import DAY, run_all
 from tests.services.backup.world import FOLDER, Running, content
+from tests.support.objects import get
 
 PHOTOS = {f"p{number}": content(number, 3) for number in range(8)}
 

@@ -26,7 +26,6 @@ from garage_lite.services.backup.restore.destination import (
 )
 from garage_lite.services.backup.sources.running import node_source
 from tests.cluster.processes import process_cluster
-from tests.objects import put
 from tests.services.backup.machine import SECONDS_MAX, command
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.varied_data import (
@@ -39,6 +38,7 @@ from tests.services.backup.varied_data import (
 from tests.services.backup.world import CONFIG, CONFIG_FILE, LOCATION, SimHost, content, ignore
 from tests.sim.harness.cluster import CAPACITY, Cluster
 from tests.sim.harness.loop import SimClock
+from tests.support.objects import put
 
 DAY_US = 86_400_000_000
 

@@ -15,13 +15,13 @@ from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.files.restore import FileRestoreJob
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import tables
-from tests.objects import put
 from tests.services.backup.machine import BUCKET, examples
 from tests.services.backup.packs import damage
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.varied_data import FILES, doctor, objects_in, read, write_varied
 from tests.services.backup.world import FOLDER, LOCATION, SimHost, content
-from tests.waiting import until, until_async
+from tests.support.objects import put
+from tests.support.waiting import until, until_async
 
 READABLE = {key: data for key, data in FILES.items() if key != "sse-c"}
 

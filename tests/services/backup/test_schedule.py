@@ -12,7 +12,6 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import code_of
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.retention import Retention
-from tests.objects import Bytes
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import (
     DAY,
@@ -29,6 +28,7 @@ from tests.services.backup.schedules import (
     serving,
 )
 from tests.services.backup.world import FOLDER, SimHost, content
+from tests.support.objects import Bytes
 
 
 @simulated

@@ -19,7 +19,7 @@ from garage_lite.services.backup.schedule import runner
 from tests.services.backup.repository.memory import Memory
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("medium")
 

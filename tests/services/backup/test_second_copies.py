@@ -13,11 +13,11 @@ from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune, prune_schedule
 from garage_lite.services.backup.repository.retention import Retention
-from tests.objects import get_or_none
 from tests.services.backup.independent_reader import Reader
 from tests.services.backup.packs import commit_once, fewest_metadata_copies
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
+from tests.support.objects import get_or_none
 
 PLAIN, ENCRYPTED = Location(FOLDER), Location(FOLDER, "passphrase", encrypt=True)
 both_kinds = pytest.mark.parametrize("location", [PLAIN, ENCRYPTED], ids=["plain", "encrypted"])

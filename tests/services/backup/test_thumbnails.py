@@ -5,7 +5,7 @@ import pytest
 from garage_lite.core.store.objects.thumbnails import store_thumbnail
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.world import SimHost, content
-from tests.thumbnail_images import jpeg
+from tests.support.thumbnail_images import jpeg
 
 
 @pytest.mark.tier("medium")

@@ -13,8 +13,8 @@ from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.server.doctor import OfflineNode, examine_node
-from tests.objects import begin_upload, get, put, put_part
 from tests.services.backup.world import content
+from tests.support.objects import begin_upload, get, put, put_part
 
 SECRET = b"k" * 32
 CUSTOMER_KEY = CustomerKey(SECRET, base64.b64encode(hashlib.md5(SECRET).digest()).decode())

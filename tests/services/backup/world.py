@@ -24,9 +24,9 @@ from garage_lite.services.backup.repository.pack import path_of
 from garage_lite.services.backup.restore.destination import Destination
 from garage_lite.services.backup.restore.run import restore
 from garage_lite.services.backup.service import BackupService
-from tests.objects import get_or_none, put
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy
+from tests.support.objects import get_or_none, put
 
 FOLDER = "/usb/backup"
 LOCATION = Location(FOLDER)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.certificates import make_certificate
 
 

@@ -16,8 +16,8 @@ import sys
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from tests.process import NodeProcess, free_ports
-from tests.waiting import until
+from tests.support.process import NodeProcess, free_ports
+from tests.support.waiting import until
 
 DOMAIN = "box.test"
 LOCAL_NETWORK = """

@@ -13,7 +13,6 @@ import pytest
 from botocore.config import Config
 
 from garage_lite.cli import main
-from tests.process import REGION
 from tests.services.certificates.pebble import (
     DOMAIN,
     Pebble,
@@ -22,7 +21,8 @@ from tests.services.certificates.pebble import (
     is_listening,
     plain,
 )
-from tests.waiting import until
+from tests.support.process import REGION
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
 

@@ -19,7 +19,7 @@ from garage_lite.services.certificates.x509 import read_leaf
 from garage_lite.system import SystemClock
 from tests.services.certificates.orders import issuing, outcome
 from tests.services.certificates.scripted import SETTINGS, UNRESOLVED, running
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 __all__ = ["issuing"]
 

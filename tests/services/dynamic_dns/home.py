@@ -10,7 +10,7 @@ from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.services.dynamic_dns.service import DynamicDns, HomeNetwork
 from tests.core.tables_on_disk import TurnedClock
 from tests.services.dynamic_dns.provider import running_provider
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 IPV6 = "2a01:e0a::11"
 

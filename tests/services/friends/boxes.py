@@ -27,8 +27,8 @@ from garage_lite.services.backup.repository.root import (
 from garage_lite.services.friends import codes, recovery
 from garage_lite.services.friends.service import Friends
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.node_settings import settings
-from tests.process import free_ports
+from tests.support.node_settings import settings
+from tests.support.process import free_ports
 
 ENTROPY = SystemEntropy()
 SPACE = 40 * MIB

@@ -20,7 +20,7 @@ from garage_lite.services.friends.record import key_pair
 from garage_lite.services.transfer.mirror.bandwidth import Pacer
 from tests.services.friends.boxes import listed, pack_name
 from tests.sim.harness.loop import SimEntropy
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 VERSION = "00" * 26
 

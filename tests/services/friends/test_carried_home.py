@@ -6,7 +6,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
 from garage_lite.services.friends import carried_home
 from tests.services.friends.boxes import pack_name, write_root
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 PACKS = {pack_name(1): b"one" * 2000, pack_name(2): b"two"}
 FIRST = {**PACKS, KEY_FILE: b"key", ROOT_COPY: b"first", ROOT: b"first"}

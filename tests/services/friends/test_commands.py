@@ -12,8 +12,8 @@ import pytest
 from garage_lite.services.friends import codes, recovery
 from tests.services.backup.machine import BUCKET, Machine, command
 from tests.services.friends.boxes import ENTROPY, wipe
-from tests.stored_blocks import file_contents
-from tests.waiting import until
+from tests.support.stored_blocks import file_contents
+from tests.support.waiting import until
 
 MARKER = "marker-7f3a9c"
 FILES = {

@@ -8,7 +8,7 @@ from blake3 import blake3
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.friends import hosting, protocol
 from tests.services.friends.boxes import pack_name
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 async def lose(host, content):

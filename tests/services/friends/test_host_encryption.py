@@ -12,8 +12,8 @@ from garage_lite.core.store.objects.sse_s3 import (
 )
 from garage_lite.services.backup.repository.backend import DestinationUnreachable
 from garage_lite.services.friends.hosting import _Body
-from tests.objects import put
 from tests.services.friends.boxes import pack_name
+from tests.support.objects import put
 
 pytestmark = pytest.mark.tier("medium")
 

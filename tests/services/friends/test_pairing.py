@@ -16,7 +16,7 @@ from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.friends import link, protocol
 from garage_lite.services.friends.codes import network_key
 from tests.services.friends.boxes import ENTROPY, SPACE, listed, pack_name
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 HELLO = protocol.Hello().to_wire()
 

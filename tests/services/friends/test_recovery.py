@@ -32,7 +32,7 @@ from tests.services.friends.boxes import (
     root_file,
     write_root,
 )
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 PACKS = {pack_name(1): b"one" * 2000, pack_name(2): b"two"}
 

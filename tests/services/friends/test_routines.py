@@ -12,7 +12,7 @@ from tests.release.nodes import ROOT, program
 from tests.release.released_code import shared_tree
 from tests.services.backup.machine import command
 from tests.services.friends.two_nodes import CONTENT, back_up, befriended, machine_in, shown
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.health.receivers import webhook
 
 pytestmark = pytest.mark.tier("slow")

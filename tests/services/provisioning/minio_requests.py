@@ -13,7 +13,7 @@ import zipfile
 from contextlib import closing
 from pathlib import Path
 
-from tests.sigv4 import Client, Signer
+from tests.support.sigv4 import Client, Signer
 
 HERE = Path(__file__).parent
 ROOT = ("rootuser", "rootpassword")

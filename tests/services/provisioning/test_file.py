@@ -4,10 +4,10 @@ import pytest
 
 from garage_lite.core.errors import ConfigError
 from garage_lite.services.provisioning.toml_file import read_declaration
-from tests.process import NodeProcess
 from tests.services.provisioning.minio_requests import client
-from tests.tiers import ROOT
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.tiers import ROOT
+from tests.support.waiting import until
 
 PAGE = (ROOT / "garage_lite/web/manual/provisioning.md").read_text()
 EXAMPLE = PAGE.split("```toml")[1].split("```")[0]

@@ -7,7 +7,6 @@ import pytest
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.services.provisioning.minio_archive import read_archive
 from tests.cluster.processes import start_together
-from tests.process import NodeProcess
 from tests.services.provisioning.minio_requests import (
     HERE,
     ROOT,
@@ -18,6 +17,7 @@ from tests.services.provisioning.minio_requests import (
     make_folders,
     statuses,
 )
+from tests.support.process import NodeProcess
 
 
 @pytest.fixture

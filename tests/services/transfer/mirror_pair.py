@@ -14,7 +14,7 @@ from garage_lite.services.transfer.mirror import destination, service
 from garage_lite.services.transfer.mirror.record import Settings
 from garage_lite.services.transfer.mirror.service import Mirrors, MirrorServices
 from tests.services.transfer.proxy import FaultyProxy
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.world import S3World
 
 PARTS = (b"a" * 6000, b"b" * 7000, b"c" * 10)

@@ -23,8 +23,8 @@ from tests.services.transfer import proxy as faults
 from tests.services.transfer.mirror_pair import p, user_metadata
 from tests.services.transfer.proxy import ALWAYS, FaultyProxy
 from tests.services.transfer.sample_keys import ODD_KEYS
-from tests.stored_blocks import stored_copies
-from tests.waiting import until_async
+from tests.support.stored_blocks import stored_copies
+from tests.support.waiting import until_async
 
 __all__ = ["p"]
 

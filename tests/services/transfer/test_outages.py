@@ -15,7 +15,7 @@ from garage_lite.services.transfer.mirror.record import FAILED_RUNS_MAX
 from tests.outgoing.outages import BUG, FAILURES, FALSE_SUCCESSES, outage
 from tests.services.transfer.mirror_pair import contents, p
 from tests.services.transfer.proxy import ALWAYS, respond, s3_error
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 __all__ = ["p"]
 

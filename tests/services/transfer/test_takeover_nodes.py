@@ -9,7 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.clients.conftest import Site, boto_client
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 DEFAULT = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
 RETENTION = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}

@@ -11,9 +11,9 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.node import Node
-from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster, SimNode
+from tests.support.objects import Bytes, put
 
 
 def queue_of(node: SimNode) -> ResyncQueue:

@@ -15,11 +15,11 @@ from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
-from tests.objects import put
 from tests.sim.cases.scripted import BUCKET
 from tests.sim.harness.blocks import DATA
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.loop import SimLoop, run
+from tests.support.objects import put
 
 LIMIT = 2 * MIB
 BLOCK = 64 * KIB

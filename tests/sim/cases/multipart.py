@@ -5,9 +5,9 @@ from __future__ import annotations
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import VersionId
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest, CompleteResult
-from tests.objects import begin_upload, put_part
 from tests.sim.cases.scripted import ABSENT, BUCKET, at
 from tests.sim.harness.cluster import Cluster
+from tests.support.objects import begin_upload, put_part
 
 KEY = b"key"
 

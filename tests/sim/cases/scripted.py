@@ -13,11 +13,11 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
-from tests import objects
-from tests.objects import Bytes
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import run
 from tests.sim.harness.network import LinkConditions
+from tests.support import objects
+from tests.support.objects import Bytes
 
 T = TypeVar("T")
 

@@ -12,7 +12,6 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.k2v.ranges import K2vRange
 from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.text.coded import with_code
-from tests.objects import put
 from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.convergence import alike, raw_rows, without_blocks
@@ -21,6 +20,7 @@ from tests.sim.workloads.absences import Household, pass_days, play, tombstones
 from tests.sim.workloads.directed import holding, of_size, small
 from tests.sim.workloads.layout_changes import losing
 from tests.sim.workloads.operator import Operator
+from tests.support.objects import put
 
 
 def test_space_comes_back_while_a_box_is_away():

@@ -17,13 +17,13 @@ from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.blocks_on_disk import named
-from tests.objects import Bytes
 from tests.sim.cases.multipart import begun, complete, part
 from tests.sim.cases.scripted import ABSENT, BUCKET, at, get, put, run_on
 from tests.sim.harness.blocks import fail_packs, index_errors, stored_blocks
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import fast_forward
+from tests.support.objects import Bytes
 
 BLOCK = 4096
 CONTENT = random.Random(1).randbytes(12 * BLOCK)

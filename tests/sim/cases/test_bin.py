@@ -11,8 +11,8 @@ from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.versions.deleted import FIRST
-from tests.objects import put
 from tests.sim.cases.scripted import VERSIONED, at, run_on
+from tests.support.objects import put
 
 pytestmark = pytest.mark.tier("medium")
 KEYS = [b"f/1", b"f/2", b"f/3", b"f/4"]

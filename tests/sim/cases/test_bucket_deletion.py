@@ -27,9 +27,9 @@ from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.node import Node
-from tests.objects import begin_upload, put
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.cluster import Cluster
+from tests.support.objects import begin_upload, put
 
 KEY = b"key"
 SMALL, BIG = 10, 9_000

@@ -26,11 +26,11 @@ from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
 from tests.bench.filling import rows_of, scattered, version_id
-from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.network import SimNetwork, SimPeers
+from tests.support.objects import Bytes, put
 
 Rows = list[tuple[bytes, bytes | None]]
 

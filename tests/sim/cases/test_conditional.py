@@ -29,9 +29,9 @@ from garage_lite.core.store.multipart.service import PartRequest
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
-from tests.objects import Bytes, begin_upload
 from tests.sim.cases.scripted import ABSENT, BUCKET, ROUND_TRIP, VERSIONED, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
+from tests.support.objects import Bytes, begin_upload
 
 RACERS = {"inline": (50, 100), "blocks": (12, 10_000)}
 

@@ -11,9 +11,9 @@ from garage_lite.core.errors import QuorumNotReached
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.rowkeys import Table, in_bucket
-from tests.objects import put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import run
+from tests.support.objects import put
 
 DAY_US = 86_400_000_000
 FILES = 4

@@ -25,11 +25,11 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
-from tests.objects import put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, collecting_afterwards
 from tests.sim.harness.network import LinkConditions, SimNetwork
+from tests.support.objects import put
 
 DELETED = 6000
 

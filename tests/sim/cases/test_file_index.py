@@ -41,7 +41,6 @@ from garage_lite.core.workers.runtime.runner import WorkerState
 from garage_lite.server.doctor import OfflineNode, examine_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.workers.expiration import Memory
-from tests.objects import put
 from tests.sim import index
 from tests.sim.cases import losses
 from tests.sim.cases.limited_space import limit
@@ -51,6 +50,7 @@ from tests.sim.folders.simulated import Simulated
 from tests.sim.harness import cluster as harness
 from tests.sim.harness.loop import fast_forward
 from tests.sim.index import BIN, ENTRIES, SIZE, USAGE, Question, has_index
+from tests.support.objects import put
 
 ID = VERSIONED.id
 FOLDER = Question(ENTRIES, VERSIONED, b"f/", "", file_index.NEWEST_FIRST)

@@ -17,11 +17,11 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH
 from garage_lite.node import Node
-from tests.objects import Bytes, put
 from tests.sim.cases.bulk import put_many, queue_of
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
+from tests.support.objects import Bytes, put
 
 UPLINK = 5e6 / 8
 PHOTOS = [50_000] * 400

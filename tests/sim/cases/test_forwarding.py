@@ -20,7 +20,6 @@ from garage_lite.core.wire.features import Feature
 from garage_lite.core.workers.block.presence import missing_blocks
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_TRANQUILITY
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
-from tests.objects import Bytes, put
 from tests.sim.cases.bulk import queue_of
 from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.cases.multipart import begun, complete, part
@@ -28,6 +27,7 @@ from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, at, get, run_on
 from tests.sim.harness.blocks import DATA, rot, stored_blocks
 from tests.sim.harness.faults import DAY_US
 from tests.sim.harness.forwarding import scaled_down, synced_copies
+from tests.support.objects import Bytes, put
 
 MBPS = 125_000
 SCALE = 16

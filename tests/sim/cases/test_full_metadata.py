@@ -23,10 +23,10 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRe
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.write_batch import UNQUEUED
-from tests.objects import Bytes, begin_upload, put
 from tests.sim.cases.limited_space import content, limit, simulate
 from tests.sim.cases.scripted import BUCKET
 from tests.sim.harness import cluster as harness
+from tests.support.objects import Bytes, begin_upload, put
 
 VERSIONED = Bucket(BucketId(b"v" * 32), 0, versioning=Lww(1, int(Versioning.ENABLED)))
 LIMITED = replace(VERSIONED, quotas=Lww(1, [300_000, None]))

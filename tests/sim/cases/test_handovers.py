@@ -11,7 +11,6 @@ from garage_lite.core.cluster.table.service import WRITE
 from garage_lite.core.errors import InvalidArgument, NodeOutdated, Unavailable
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.sync.digest import shard_of
-from tests.objects import get_or_none, put
 from tests.sim.cases.limited_space import take_room
 from tests.sim.cases.scripted import ABSENT
 from tests.sim.harness.blocks import stored_blocks
@@ -22,6 +21,7 @@ from tests.sim.workloads.absences import pass_days, tombstones
 from tests.sim.workloads.directed import change, holding
 from tests.sim.workloads.layout_changes import acknowledged, losing, settled, skip
 from tests.sim.workloads.operator import Operator
+from tests.support.objects import get_or_none, put
 
 OLD, NEW = b"old" * 3000, b"new" * 3000
 FILES = {"kept": OLD, "deleted": None, "replaced": NEW}

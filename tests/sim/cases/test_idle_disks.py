@@ -8,9 +8,9 @@ import pytest
 
 from garage_lite.core.cluster.agreed_time import STATE_NAME
 from garage_lite.core.sync.recovery import Incarnation
-from tests.objects import put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import fast_forward, run
+from tests.support.objects import put
 
 pytestmark = pytest.mark.tier("simulator")
 

@@ -8,12 +8,12 @@ from garage_lite.core.cluster.sync.tombstone_gc import FORGET, HOLD
 from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table
-from tests.objects import get_or_none, put, put_multipart
 from tests.sim.cases.scripted import ABSENT
 from tests.sim.harness.convergence import alike, raw_rows
 from tests.sim.harness.loop import fast_forward
 from tests.sim.workloads.absences import pass_days, play, tombstones
 from tests.sim.workloads.layout_changes import losing
+from tests.support.objects import get_or_none, put, put_multipart
 
 OLD, NEW = b"old" * 3000, b"new" * 3000
 

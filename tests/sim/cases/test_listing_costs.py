@@ -49,10 +49,10 @@ from garage_lite.web.console.state.context import (
 )
 from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.s3.service import S3Service
-from tests.sigv4 import Signer
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import run
 from tests.sim.harness.network import LinkConditions
+from tests.support.sigv4 import Signer
 from tests.web.admin import large_catalog as catalog
 
 pytestmark = pytest.mark.tier("slow")

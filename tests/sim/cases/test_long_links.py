@@ -21,13 +21,13 @@ from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.table.anti_entropy import AntiEntropyWorker
 from garage_lite.node import Node
-from tests.objects import get
 from tests.sim.cases.bulk import put_many, stored, within
 from tests.sim.cases.multipart import KEY, begun, complete, part
 from tests.sim.cases.scripted import BUCKET, VERSIONED, at, run_on
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.convergence import raw_rows
+from tests.support.objects import get
 
 
 def test_small_blocks_travel_side_by_side() -> None:

@@ -14,10 +14,10 @@ from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
 from tests.core.store.world import pattern
-from tests.objects import put
 from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, fast_forward, run
+from tests.support.objects import put
 
 BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
 KEY = b"key"

@@ -6,9 +6,9 @@ import random
 import pytest
 
 from garage_lite.core.errors import DiskFull
-from tests.mass_changes import alerts, answer, delete, make_home, names, write
 from tests.services.backup.round_trip import simulated
 from tests.sim.harness.cluster import Cluster
+from tests.support.mass_changes import alerts, answer, delete, make_home, names, write
 
 
 async def started(count):

@@ -13,10 +13,10 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.store.own_copy import OwnObjects, own_storage
 from garage_lite.core.workers.table.anti_entropy import ROUND_SECONDS
-from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, at, run_on
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.loop import fast_forward
+from tests.support.objects import Bytes, put
 
 pytestmark = pytest.mark.tier("simulator")
 

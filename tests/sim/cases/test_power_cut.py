@@ -32,12 +32,12 @@ from garage_lite.core.store.multipart.complete import CompletedPart, CompleteReq
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.node import Node, Platform, running_node
-from tests.objects import Bytes, get_or_none, put
-from tests.seeds import seeds
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
-from tests.waiting import until_async
+from tests.support.objects import Bytes, get_or_none, put
+from tests.support.seeds import seeds
+from tests.support.waiting import until_async
 
 SEEDS = int(os.environ.get("POWER_CUT_SEEDS", "30"))
 CUTS = 4

@@ -27,11 +27,11 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.table.schema import Update
 from garage_lite.node import Node
-from tests.objects import Bytes, begin_upload, get, put, put_multipart, put_part
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, collecting_afterwards
 from tests.sim.harness.network import LinkConditions
+from tests.support.objects import Bytes, begin_upload, get, put, put_multipart, put_part
 
 T = TypeVar("T")
 

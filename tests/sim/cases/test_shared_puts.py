@@ -20,11 +20,11 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.wire.features import Feature
 from garage_lite.core.wire.mux import PeerFailed
 from tests.core.blocks_on_disk import named
-from tests.objects import Bytes, get, put
 from tests.sim.cases.scripted import ABSENT, BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.harness.blocks import fail_packs, index_errors, stored_blocks
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import fast_forward
+from tests.support.objects import Bytes, get, put
 
 medium = pytest.mark.tier("medium")
 slow = pytest.mark.tier("slow")

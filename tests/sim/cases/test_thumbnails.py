@@ -27,7 +27,7 @@ from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.loop import fast_forward
-from tests.thumbnail_images import jpeg
+from tests.support.thumbnail_images import jpeg
 
 pytestmark = pytest.mark.tier("slow")
 

@@ -10,9 +10,9 @@ from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.model.vault import VAULT_RULE
-from tests.objects import put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimClock, run
+from tests.support.objects import put
 
 DAY_US = 86_400_000_000
 

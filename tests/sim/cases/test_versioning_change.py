@@ -27,7 +27,6 @@ from garage_lite.core.store.objects.delete import DeleteResult
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.node import Node
-from tests.objects import get, put
 from tests.sim.harness.cluster import Cluster, NodeDied
 from tests.sim.harness.loop import SimLoop, fast_forward, run
 from tests.sim.harness.network import LinkConditions
@@ -43,6 +42,7 @@ from tests.sim.workloads.versioning import (
     put_if,
     put_small,
 )
+from tests.support.objects import get, put
 
 T = TypeVar("T")
 

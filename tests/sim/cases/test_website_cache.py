@@ -26,10 +26,10 @@ from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.website_cache import STREAMED_SECONDS_MAX
 from garage_lite.core.store.versions.recovery import copy_to_current, undelete
 from garage_lite.web.site.service import NoSite, SiteContext, SiteService
-from tests.objects import Bytes, open_upload, put
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import fast_forward, run
 from tests.sim.harness.network import LinkConditions
+from tests.support.objects import Bytes, open_upload, put
 
 YEAR = "max-age=31536000"
 WEBSITE = {"index_document": "index.html", "error_document": "404.html"}

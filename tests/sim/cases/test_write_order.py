@@ -28,10 +28,10 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.lifecycle_scan import expire_current
-from tests.objects import Bytes, begin_upload, get_or_none, put, put_multipart
 from tests.sim.cases import scripted
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.workloads.pairs import small_and_late
+from tests.support.objects import Bytes, begin_upload, get_or_none, put, put_multipart
 
 SUSPENDED = Bucket(BucketId(b"s" * 32), 0, versioning=Lww(1, int(Versioning.SUSPENDED)))
 LIMITED = Bucket(BucketId(b"q" * 32), 0, quotas=Lww(1, [10**9, None]))

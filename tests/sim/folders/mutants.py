@@ -17,7 +17,7 @@ from garage_lite.core.table import file_index
 from garage_lite.core.workers.folders import notes, tasks
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.web.console.dav import moves
-from tests.objects import Bytes
+from tests.support.objects import Bytes
 
 _move, _pack = transfer.Transfers.move, Plan.pack
 _ranks_of = file_index.ranks_of

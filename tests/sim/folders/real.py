@@ -19,13 +19,13 @@ from xml.etree import ElementTree  # noqa: TID251
 from garage_lite.web.console.objects.sorted_listing import SCREEN_ENTRIES
 from garage_lite.web.s3.auth.signer import Signer, query_string
 from tests.e2e.conftest import ConsoleNode
-from tests.process import REGION
 from tests.sim.folders import model
 from tests.sim.folders.indexes import EVERY_FILE, Screen, screens
 from tests.sim.folders.model import ADMIN, KEY, VISITOR, Job, Place
 from tests.sim.folders.story import Progress
 from tests.sim.index import BIN, ENTRIES, SIZE
-from tests.waiting import until
+from tests.support.process import REGION
+from tests.support.waiting import until
 from tests.web.console.visitor import new_member
 
 REFUSALS: Final = (400, 403, 404, 405, 409)

@@ -48,7 +48,6 @@ from garage_lite.core.workers.folders import record, tasks
 from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
-from tests.objects import Bytes
 from tests.sim.folders import model
 from tests.sim.folders.indexes import Indexes
 from tests.sim.folders.model import ADMIN, KEY, VISITOR, Job, Place
@@ -56,7 +55,8 @@ from tests.sim.folders.story import Progress, Story
 from tests.sim.harness.cluster import Cluster, SimNode
 from tests.sim.harness.loop import run
 from tests.sim.index import counted_builds
-from tests.waiting import until_async
+from tests.support.objects import Bytes
+from tests.support.waiting import until_async
 
 CLIENT: Final = Client("192.0.2.1")
 LEVELS: Final = {model.READ: Level.READ, model.EDIT: Level.EDIT, model.WRITE: Level.WRITE}

@@ -30,7 +30,7 @@ from tests.sim.folders.model import (
     current,
     deletion,
 )
-from tests.thumbnail_images import jpeg
+from tests.support.thumbnail_images import jpeg
 
 ACCOUNTS: Final = (ADMIN, *MEMBERS)
 SEARCH: Final = "txt"

@@ -33,7 +33,7 @@ from garage_lite.web.console.dav.service import HANDLERS
 from tests.sim.folders.model import ADMIN, BUCKETS, KEY, History, Place
 from tests.sim.folders.simulated import PAGE_KEYS, SECONDS_MAX, Simulated, on_node, store_of
 from tests.sim.folders.survey import content_of
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 _RUN: Final = ContextVar[Run | None]("run", default=None)
 _POINTS: Final = (

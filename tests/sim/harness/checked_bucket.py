@@ -10,11 +10,11 @@ from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
-from tests.objects import Bytes, get, put
 from tests.sim.harness.clients import CLIENT_SECONDS, WrongContent, content_of, etag_of
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.stored_versions import parts_of, row_of, stored_parts
 from tests.sim.harness.version_model import Listed, VersionModel
+from tests.support.objects import Bytes, get, put
 
 DAY_MS = 86_400_000
 SETTING_TRIES = 100

@@ -38,9 +38,9 @@ from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRe
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from garage_lite.node import Node
-from tests.objects import Bytes, begin_upload, get
 from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
 from tests.sim.harness.history import Kind, Operation, Outcome
+from tests.support.objects import Bytes, begin_upload, get
 
 T = TypeVar("T")
 

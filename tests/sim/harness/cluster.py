@@ -34,7 +34,7 @@ from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import Process, SimClock, SimEntropy, SimLoop
 from tests.sim.harness.network import LinkConditions, SimNetwork, SimPeers
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 T = TypeVar("T")
 

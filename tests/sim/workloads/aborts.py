@@ -20,7 +20,6 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import partition_of
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.node import Node
-from tests.objects import put
 from tests.sim.harness.blocks import rot, stored_blocks
 from tests.sim.harness.checkers import both_ended
 from tests.sim.harness.clients import Client
@@ -30,6 +29,7 @@ from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.directed import ask, holding, met, of_size, outsider, small
 from tests.sim.workloads.pairs import NODES, by_pairs, cut_links, forgetting, healed, small_and_late
+from tests.support.objects import put
 
 LEASE_MS: Final = 3000
 LONG_BYTES: Final = 20 * 4096

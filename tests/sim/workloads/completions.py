@@ -14,9 +14,9 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
 from garage_lite.node import Node
-from tests.objects import Bytes
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.pairs import NODES
+from tests.support.objects import Bytes
 
 KEY: Final = b"key"
 CASCADE_SECONDS: Final = 60.0

@@ -21,13 +21,13 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices, remove_noncurrent
 from garage_lite.node import Node
-from tests.objects import Bytes, put
 from tests.sim.harness.cluster import NodeDied
 from tests.sim.harness.faults import DAY_US
 from tests.sim.harness.loop import SimClock
 from tests.sim.harness.simulation import BUCKET, Run
 from tests.sim.workloads.directed import holding
 from tests.sim.workloads.versioning import KEY, SPREAD_SECONDS, _Scene, put_small, replace_holder
+from tests.support.objects import Bytes, put
 
 HOUR_MS: Final = 3_600_000
 VERSIONS: Final = 9

@@ -9,11 +9,11 @@ from garage_lite.core.cluster.block.service import PUT, REFER
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import MIB
 from garage_lite.node import Node
-from tests.objects import put
 from tests.sim.harness.blocks import block_bytes, stored_blocks
 from tests.sim.harness.simulation import Run
 from tests.sim.workloads.aborts import LONG_BYTES
 from tests.sim.workloads.directed import SYNC, holding, outsider
+from tests.support.objects import put
 
 MINUTE: Final = 60.0
 

@@ -21,12 +21,12 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.workers.lifecycle_scan import expire_current
 from garage_lite.node import Node
-from tests.objects import Bytes, put, put_multipart
 from tests.sim.harness.cluster import NodeDied, SimNode
 from tests.sim.harness.network import Hold
 from tests.sim.harness.simulation import BUCKET, Run
 from tests.sim.workloads.directed import holding, met
 from tests.sim.workloads.pairs import NODES
+from tests.support.objects import Bytes, put, put_multipart
 
 KEY: Final = b"key"
 SPARE: Final = 3

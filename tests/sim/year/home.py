@@ -13,12 +13,12 @@ from garage_lite.core.wire.address import TcpAddress
 from garage_lite.node import Platform, running_node
 from garage_lite.services.backup.service import BackupService
 from garage_lite.services.friends.service import Friends
-from tests.mass_changes import files_of
-from tests.objects import Bytes
 from tests.services.backup.world import CONFIG_FILE, SimHost
 from tests.sim.harness.loop import Process
 from tests.sim.year.scale import BLOCK_BYTES
 from tests.sim.year.wire import run_at
+from tests.support.mass_changes import files_of
+from tests.support.objects import Bytes
 
 BUCKET = "photos"
 LOG_FILE_BYTES = 1 << 20

@@ -58,7 +58,7 @@ from tests.core.lone_buckets import lone_buckets
 from tests.core.lone_keyring import lone_keyring
 from tests.core.single_node_sync import lone_sync
 from tests.core.tables_on_disk import TablesOnDisk
-from tests.objects import Bytes, put
+from tests.support.objects import Bytes, put
 
 HERE = node(1)
 TOKEN = "s3cr3t-admin-token"

@@ -17,7 +17,7 @@ from garage_lite.core.model.object_lock.retention import (
 from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import Options, RenameRequest
 from garage_lite.core.workers import bucket_jobs, bucket_purge
-from tests.objects import Bytes, put
+from tests.support.objects import Bytes, put
 from tests.web.admin.conftest import CHUNK_BYTES
 from tests.web.admin.versioned_bucket import Versioned
 

@@ -20,8 +20,8 @@ from garage_lite.core.workers import bucket_jobs, bucket_restore
 from garage_lite.core.workers.runtime import job_files
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from tests.core.store.objects.customer_keys import KEY as CUSTOMER_KEY
-from tests.objects import Bytes, put
-from tests.waiting import until_async
+from tests.support.objects import Bytes, put
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import CHUNK_BYTES
 from tests.web.admin.versioned_bucket import (
     versioned_bucket,  # noqa: F401

@@ -19,8 +19,8 @@ from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from tests.core.layout.build import node
-from tests.process import REGION, NodeProcess, free_ports
-from tests.waiting import until
+from tests.support.process import REGION, NodeProcess, free_ports
+from tests.support.waiting import until
 from tests.web.admin.conftest import HERE, Lone
 from tests.web.admin.garage_series import DASHBOARD, SERIES
 

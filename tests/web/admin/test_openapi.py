@@ -20,10 +20,10 @@ from garage_lite.web.admin.openapi import FILE, PATHS, document
 from garage_lite.web.admin.protocol.context import VOLTAGE
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body
-from tests import openapi
 from tests.core.layout.build import GB
-from tests.mass_changes import count_deletions
 from tests.notifications.receiver import receiver
+from tests.support import openapi
+from tests.support.mass_changes import count_deletions
 from tests.web.admin.checked_calls import CHECKER, Answers, of
 from tests.web.admin.conftest import HERE, Lone
 from tests.web.admin.listener import Port, port
@@ -92,7 +92,7 @@ def test_every_operation_is_described_and_garages_are_there() -> None:
 
 
 def test_the_file_is_what_the_types_give() -> None:
-    assert FILE.read_text("utf-8") == openapi.text(), "run `python -m tests.reference`"
+    assert FILE.read_text("utf-8") == openapi.text(), "run `python -m tests.support.reference`"
 
 
 def test_the_file_has_no_duplicate_keys_or_dangling_references() -> None:

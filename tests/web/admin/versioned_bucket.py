@@ -10,8 +10,8 @@ from garage_lite.core.model.tags import from_attributes, from_document, initial_
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.web.admin.protocol.fields import format_date
-from tests.objects import Bytes, put
-from tests.waiting import until_async
+from tests.support.objects import Bytes, put
+from tests.support.waiting import until_async
 from tests.web.admin.checked_calls import Answers
 from tests.web.admin.conftest import CHUNK_BYTES
 

@@ -11,9 +11,9 @@ import pytest
 
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
-from tests.process import free_ports
 from tests.release.nodes import request
-from tests.waiting import until
+from tests.support.process import free_ports
+from tests.support.waiting import until
 from tests.web.console.visitor import new_member
 
 pytestmark = pytest.mark.tier("slow")

@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 from garage_lite.core.limits import ACCOUNT_KEYS_MAX
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 from tests.web.console.visitor import Visitor, boto_for, new_member, with_space
 
 pytestmark = pytest.mark.tier("slow")

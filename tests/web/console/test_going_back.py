@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.e2e.browser import PASSWORD
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.dav.client import ENCRYPTED, Space
 from tests.web.console.visitor import Visitor, new_member
 

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.process import NodeProcess, free_ports
+from tests.support.process import NodeProcess, free_ports
 from tests.web.console.visitor import new_member, publish
 
 pytestmark = pytest.mark.tier("slow")

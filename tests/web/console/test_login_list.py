@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from tests.e2e.client import Client
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 from tests.web.console.visitor import PASSWORD, Visitor, new_member
 
 

@@ -10,7 +10,7 @@ from garage_lite.core.model.accounts import Account
 from garage_lite.web.console.auth.second_factor import after_use, code_at, new_factor
 from tests.e2e.browser import PASSWORD as NODE_PASSWORD
 from tests.e2e.client import Client
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 from tests.web.console.visitor import PASSWORD, Visitor, new_member
 
 RFC_SECRET = "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ"
@@ -196,7 +196,7 @@ def test_a_limited_token_can_not_widen_its_rights(node, monkeypatch):
     node.asked("CreateAccount", {"name": "chief", "administrator": True})
     scope = ["CreateAccount", "ResetAccount", "CreateKey"]
     token = node.asked("CreateAdminToken", {"name": "portal", "scope": scope})["secretToken"]
-    monkeypatch.setattr("tests.process.ADMIN_TOKEN", token)
+    monkeypatch.setattr("tests.support.process.ADMIN_TOKEN", token)
     assert node.asked("CreateAccount", {"name": "plain"})["state"] == "invited"
     requests = ({"name": "x", "administrator": True}, {"name": "chief"}, {"account": "chief"})
     for operation, fields in zip(scope, requests, strict=True):

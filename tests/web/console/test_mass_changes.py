@@ -10,8 +10,8 @@ from itertools import count
 import pytest
 
 from tests.e2e.browser import PASSWORD
-from tests.process import NodeProcess
-from tests.requirements import require_programs
+from tests.support.process import NodeProcess
+from tests.support.requirements import require_programs
 from tests.web.console.dav.client import Dav, Space
 from tests.web.console.visitor import PASSWORD as OWN_PASSWORD
 from tests.web.console.visitor import Visitor, boto_for, with_space

@@ -13,7 +13,7 @@ from garage_lite.core.store.bucket_settings import SETTINGS
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.console.routes import MODULES
 from tests.e2e.browser import PASSWORD
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.reserved import ADMIN_OPERATIONS, ADMIN_ROUTES, PUBLIC_ROUTES
 from tests.web.console.visitor import PASSWORD as OWN_PASSWORD
 from tests.web.console.visitor import Visitor, link_status, new_member

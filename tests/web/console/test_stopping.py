@@ -7,7 +7,7 @@ import pytest
 
 from garage_lite.updates.program import RESTART_SIGNAL, START_AGAIN
 from tests.release.nodes import ROOT, TreeNode, WizardNode, program
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import new_member
 
 pytestmark = pytest.mark.tier("slow")

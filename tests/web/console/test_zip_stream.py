@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.web.s3.archive.zip_stream import ZipStream
-from tests.requirements import require_programs
+from tests.support.requirements import require_programs
 
 GIB = 1 << 30
 WHEN_MS = 1_766_000_000_000

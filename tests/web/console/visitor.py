@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode, urlsplit
 from garage_lite.web.console.auth.second_factor import code_at
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.client import Answer
-from tests.process import Key
+from tests.support.process import Key
 
 PASSWORD = "four quiet rivers l'été"
 

@@ -10,8 +10,8 @@ import pytest
 
 from garage_lite.web.http.middleware import Endpoint
 from garage_lite.web.http.request import HttpExchange, SentResponse
-from tests.sigv4 import UNSIGNED
-from tests.waiting import until_async
+from tests.support.sigv4 import UNSIGNED
+from tests.support.waiting import until_async
 from tests.web.world import S3World, request_bytes
 
 FAST_PATH_ONLY = pytest.mark.parametrize("http_handler", ["fast"], indirect=True)

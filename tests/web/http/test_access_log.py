@@ -22,10 +22,10 @@ import garage_lite
 from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
-from tests.process import ADMIN_TOKEN, NODE_ENVIRONMENT, REGION, free_ports
-from tests.requirements import require_programs
-from tests.sigv4 import Signer
-from tests.waiting import until
+from tests.support.process import ADMIN_TOKEN, NODE_ENVIRONMENT, REGION, free_ports
+from tests.support.requirements import require_programs
+from tests.support.sigv4 import Signer
+from tests.support.waiting import until
 from tests.web.console.visitor import Visitor, new_member
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(600)]

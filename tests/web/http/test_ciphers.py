@@ -11,8 +11,8 @@ import sys
 import pytest
 
 from garage_lite.web.http.ciphers import lacks_aes
-from tests.process import NodeProcess, free_ports
-from tests.waiting import until
+from tests.support.process import NodeProcess, free_ports
+from tests.support.waiting import until
 from tests.web.certificates import make_certificate
 from tests.web.http.tls_client import WITHOUT_AES, openssl_config
 

@@ -26,7 +26,7 @@ from garage_lite.web.http import server as http_server
 from garage_lite.web.http.limits import BoundedServer
 from garage_lite.web.http.response import HttpResponse, send
 from garage_lite.web.s3.service import S3Service
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed
 from tests.web.listener import listen
 from tests.web.world import S3World, Wire

@@ -4,7 +4,7 @@ import pytest
 
 from garage_lite.core.limits import MIB
 from garage_lite.web.http import discard
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.http.connections import signed
 from tests.web.world import S3World
 

@@ -24,7 +24,7 @@ from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.web.admin.service import open_port
 from garage_lite.web.http import connection, fallback, internals, limits
 from garage_lite.web.s3.body import stream
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.http.connections import signed
 from tests.web.world import S3World, Wire
 

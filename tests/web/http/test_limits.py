@@ -19,8 +19,8 @@ from garage_lite.web.http import server as http_server
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.body import stream
 from garage_lite.web.s3.service import S3Service
-from tests.sparse_python import TCP_NOTSENT_LOWAT
-from tests.waiting import until_async
+from tests.support.sparse_python import TCP_NOTSENT_LOWAT
+from tests.support.waiting import until_async
 from tests.web.certificates import make_certificate
 from tests.web.http.connections import FAST_PATH_ONLY, Gate, signed
 from tests.web.http.tls_client import seen

@@ -13,7 +13,7 @@ from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.web.http import connection
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.service import S3Service
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.certificates import make_certificate
 from tests.web.listener import listen
 from tests.web.world import S3World, request_bytes

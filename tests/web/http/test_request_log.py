@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.world import S3World, request_bytes
 
 

@@ -15,7 +15,7 @@ import pytest_asyncio
 from garage_lite.core.limits import K2V_JSON_BYTES_MAX, K2V_VALUE_BYTES_MAX
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.k2v import decode_token, encode_token
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.k2v.world import BUCKET, TOKEN, Answer, K2vWorld
 
 HERE = f"/{BUCKET}/pk"

@@ -34,7 +34,7 @@ from garage_lite.node import Node, Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.k2v.context import K2vContext
 from garage_lite.web.k2v.service import K2vService
-from tests.node_settings import settings
+from tests.support.node_settings import settings
 from tests.web.listener import listen
 from tests.web.world import stop_listener
 

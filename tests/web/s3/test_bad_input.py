@@ -18,8 +18,8 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.web.s3.body import stream as web_body
-from tests.sigv4 import UNSIGNED
-from tests.waiting import until_async
+from tests.support.sigv4 import UNSIGNED
+from tests.support.waiting import until_async
 from tests.web.world import Answer, S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")

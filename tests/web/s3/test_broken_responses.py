@@ -15,7 +15,7 @@ import pytest_asyncio
 from garage_lite.core.store.objects.writer import StoreOptions
 from tests.core.blocks_on_disk import named
 from tests.core.store.world import pattern
-from tests.sigv4 import UNSIGNED
+from tests.support.sigv4 import UNSIGNED
 from tests.web.world import S3World, request_bytes
 
 pytestmark = pytest.mark.usefixtures("http_handler")

@@ -8,7 +8,7 @@ import pytest_asyncio
 
 from garage_lite.core.store.objects.thumbnails import store_thumbnail
 from garage_lite.web.s3.links import album, assets, folder, media, pages, password
-from tests.thumbnail_images import jpeg
+from tests.support.thumbnail_images import jpeg
 from tests.web.s3.auth.policies import deny
 from tests.web.s3.auth.sample_requests import CONTENT
 from tests.web.s3.link_world import LinkWorld

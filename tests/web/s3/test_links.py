@@ -16,7 +16,7 @@ from garage_lite.core.store.link_usage import LinkFull, LinkUsage, received
 from garage_lite.core.store.objects import service as objects
 from garage_lite.web.s3.links import folder, password, upload
 from tests.core.layout.build import node
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.s3.auth.policies import deny
 from tests.web.s3.auth.sample_requests import CONTENT
 from tests.web.s3.link_world import LinkWorld

@@ -6,7 +6,7 @@ import contextlib
 import http.client
 import json
 
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 LIVE, READY, CLUSTER = (f"/minio/health/{name}" for name in ("live", "ready", "cluster"))
 PUBLIC = {

@@ -17,7 +17,7 @@ from tests.core.pack_world import maintain
 from tests.core.store.world import pattern
 from tests.core.workers.block.block_node import always_used
 from tests.durability.small_disk import small_disk
-from tests.stored_blocks import pack_files
+from tests.support.stored_blocks import pack_files
 from tests.web.world import S3World
 
 DISK_MIB = 24

@@ -25,8 +25,8 @@ import boto3
 import pytest
 from aiohttp.abc import AbstractResolver, ResolveResult
 
-from tests.process import REGION, NodeProcess, free_ports
-from tests.waiting import until
+from tests.support.process import REGION, NodeProcess, free_ports
+from tests.support.waiting import until
 from tests.web.certificates import make_certificate
 
 HOST = "blog.web.localhost"

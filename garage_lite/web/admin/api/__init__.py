@@ -1,9 +1,9 @@
 """The types of the Admin API's requests and responses.
 
 Each is written once, here. mypy checks handlers and commands against them, protocol/validation.py
-checks each request against them, and tests/openapi.py generates static/openapi.json from them and
-their docstrings. Types have the names that they have in Garage's document. The description of
-anything that Garage lacks starts with "Garage Lite".
+checks each request against them, and tests/support/openapi.py generates static/openapi.json from
+them and their docstrings. Types have the names that they have in Garage's document. The description
+of anything that Garage lacks starts with "Garage Lite".
 
 Other modules import the types only under `TYPE_CHECKING`, so an idle node holds none of them.
 

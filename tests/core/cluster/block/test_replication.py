@@ -24,9 +24,9 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.node import Node
 from tests.core.blocks_on_disk import named, noise
 from tests.core.cluster.block.block_cluster import BUCKET, MIB, block_cluster, rows_of
-from tests.objects import get, put
 from tests.sim.harness.loop import fast_forward, run
 from tests.sim.harness.network import SimPeers
+from tests.support.objects import get, put
 
 A = noise(1, 100_000)
 TEXT = b"what compresses well and is sent so\n" * 3000

@@ -23,7 +23,7 @@ from garage_lite.core.wire.hello import Hello
 from garage_lite.node import _may_have_blind_writers
 from tests.core.net.mesh.mesh_world import MeshNode, nodes
 from tests.core.tables_on_disk import TablesOnDisk
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 FEATURE = Feature.FEATURE_LEVELS
 STORAGE = NodeRole("zone", 10**9)

@@ -12,7 +12,7 @@ from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove
 from garage_lite.core.disk.lsm.snapshot import prune_snapshots
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN, snapshot_name
-from tests.foreign_entries import litter
+from tests.support.foreign_entries import litter
 
 FILES = LocalFiles()
 

@@ -11,8 +11,8 @@ from garage_lite.core.net.rpc.sockets import multicast_socket
 from garage_lite.core.wire.discovery.dns import DnsMessage, address_record, encode
 from garage_lite.core.wire.discovery.mdns import ServiceInfo
 from garage_lite.system import SystemClock
-from tests.process import free_ports
-from tests.waiting import until_async
+from tests.support.process import free_ports
+from tests.support.waiting import until_async
 
 
 def responder_of(name: str, host: str, port: int) -> MdnsResponder:

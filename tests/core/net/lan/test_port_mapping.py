@@ -19,7 +19,7 @@ from garage_lite.core.wire.discovery.port_mapping import (
 )
 from tests.core.net.lan.gateway import OUTSIDE, Gateway, router_of
 from tests.core.net.mesh.mesh_world import address_of, full_mesh, nodes
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 @pytest.mark.parametrize(("pcp", "outer"), [(True, 3902), (False, 3901)])

@@ -14,7 +14,7 @@ from garage_lite.core.net.lan.upnp import Upnpc, UpnpForwarding
 from garage_lite.core.wire.discovery.port_mapping import RouterRefused, ipv6_gateway_of
 from garage_lite.web.admin.handlers.network import router_json
 from tests.core.net.lan.gateway import Gateway, router_of
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER
 
 URL = "http://127.0.0.1:5000/root.xml"

@@ -16,7 +16,7 @@ from garage_lite.core.net.rpc.session import JSON_API, RpcRequest
 from garage_lite.core.tracing import Span, Tracer
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.system import SystemClock, SystemEntropy
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 MESH_SECONDS_MAX = 15
 """Time within which a mesh on the loopback interface must react to a change."""

@@ -37,7 +37,7 @@ from tests.core.net.mesh.mesh_world import (
     full_mesh,
     nodes,
 )
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 ME, JOINER, OTHER = (key_from_seed(bytes([n]) * 32) for n in (1, 101, 102))
 HERE = TcpAddress("192.0.2.1", 3901)

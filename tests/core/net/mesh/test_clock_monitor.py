@@ -22,8 +22,8 @@ from garage_lite.node import Platform, running_node
 from garage_lite.server.main import CLOCK_FLOOR_US, _checked_cluster, _monitored_clock
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.mesh.mesh_world import MESH_SECONDS_MAX, SECRET, MeshNode, full_mesh, nodes
-from tests.node_settings import settings
-from tests.waiting import until_async
+from tests.support.node_settings import settings
+from tests.support.waiting import until_async
 
 DAY = 86_400_000_000
 

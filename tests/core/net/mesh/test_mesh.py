@@ -37,8 +37,8 @@ from tests.core.net.mesh.mesh_world import (
     full_mesh,
     nodes,
 )
-from tests.process import free_ports
-from tests.waiting import until_async
+from tests.support.process import free_ports
+from tests.support.waiting import until_async
 
 
 async def test_connect_from_one_node_makes_a_full_mesh() -> None:

@@ -30,7 +30,7 @@ from tests.core.net.mesh.mesh_world import (
     full_mesh,
     nodes,
 )
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ from garage_lite.core.wire.hello import FACTS_BYTES_MAX, read_facts
 from garage_lite.core.wire.peer_book import DIAL_FIRST_MS, AddressSource, PeerBook
 from tests.core.layout.build import node
 from tests.core.net.mesh.mesh_world import ANYWHERE, MESH_SECONDS_MAX, full_mesh, nodes
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 @pytest.mark.tier("slow")

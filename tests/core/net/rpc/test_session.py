@@ -31,7 +31,7 @@ from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.frames import FrameReceiver, FrameSender
 from garage_lite.core.wire.mux import CALLS_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES, PeerFailed
 from garage_lite.system import SystemEntropy
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 SECRET = b"s" * 32
 KEY = key_from_seed(b"1" * 32)

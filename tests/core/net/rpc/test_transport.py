@@ -32,8 +32,8 @@ from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, Wi
 from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import PROTOCOL
 from garage_lite.system import SystemEntropy
-from tests.sparse_python import TCP_NOTSENT_LOWAT
-from tests.waiting import until_async
+from tests.support.sparse_python import TCP_NOTSENT_LOWAT
+from tests.support.waiting import until_async
 
 SECRET = b"s" * 32
 SERVER = key_from_seed(b"1" * 32)

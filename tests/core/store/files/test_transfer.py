@@ -20,7 +20,7 @@ from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from tests.core.store.files.support import files_of
 from tests.core.store.versions.histories import Histories
 from tests.core.store.world import World, pattern
-from tests.objects import Bytes, put
+from tests.support.objects import Bytes, put
 
 
 @pytest.fixture

@@ -39,7 +39,7 @@ from garage_lite.core.table.schema import Update
 from tests.core.store.multipart.uploads import PARTS, WHOLE, complete, create, put_all, store_part
 from tests.core.store.objects.customer_keys import KEY, OTHER
 from tests.core.store.world import BLOCK, World, pattern
-from tests.objects import Bytes, begin_upload
+from tests.support.objects import Bytes, begin_upload
 
 
 async def test_parts_become_an_object(w: World) -> None:

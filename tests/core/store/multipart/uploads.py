@@ -8,7 +8,7 @@ from garage_lite.core.store.multipart.complete import CompletedPart, CompleteReq
 from garage_lite.core.store.multipart.service import PartRequest
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from tests.core.store.world import BLOCK, World, pattern
-from tests.objects import Bytes, begin_upload
+from tests.support.objects import Bytes, begin_upload
 
 PARTS = {number: pattern(2 * BLOCK + 100 * number, seed=number) for number in (1, 2, 5, 7)}
 WHOLE = b"".join(PARTS.values())

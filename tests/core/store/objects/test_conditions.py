@@ -20,7 +20,7 @@ from garage_lite.core.store.objects.requests import (
     etag_matches,
 )
 from tests.core.store.world import BLOCK, World, pattern
-from tests.objects import Bytes
+from tests.support.objects import Bytes
 
 VERSION = ObjectVersion(
     placeholder_timestamp(VersionId(bytes(16))),

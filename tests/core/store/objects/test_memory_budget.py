@@ -16,8 +16,8 @@ from garage_lite.core.store.objects.reader import PIECE_BYTES
 from garage_lite.core.store.objects.writer import StoreOptions
 from garage_lite.core.tasks import cancel_and_wait
 from tests.core.store.world import BLOCK, World, pattern
-from tests.objects import Bytes
 from tests.sim.harness.loop import run
+from tests.support.objects import Bytes
 
 
 def nobody() -> None:

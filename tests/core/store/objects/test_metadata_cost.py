@@ -11,7 +11,7 @@ import pytest
 
 from garage_lite.core.store.objects.writer import StoreOptions
 from tests.core.store.world import World, pattern
-from tests.objects import Bytes, put_multipart
+from tests.support.objects import Bytes, put_multipart
 
 BLOCK = 64
 FEW, MANY = 150, 600

@@ -34,8 +34,8 @@ from garage_lite.core.table.schema import Update
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, World, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
-from tests.objects import Bytes
-from tests.waiting import until_async
+from tests.support.objects import Bytes
+from tests.support.waiting import until_async
 
 A, B, C = CONTENTS = [pattern(300, seed) for seed in range(3)]
 NEW = WriteCondition(if_none_match="*")

@@ -26,7 +26,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
 from tests.core.store.world import World
 from tests.core.tables_on_disk import as_if_in_a_cluster
-from tests.objects import Bytes
+from tests.support.objects import Bytes
 
 KEYS = [b"key %d" % number for number in range(10)]
 

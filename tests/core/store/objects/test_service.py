@@ -29,7 +29,7 @@ from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from garage_lite.core.table.version_history import newest_live_version, rows_that_decide
 from tests.core.store.world import BLOCK, World, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
-from tests.objects import Bytes, put
+from tests.support.objects import Bytes, put
 
 SIZES = [0, 1, 100, 101, BLOCK - 1, BLOCK, BLOCK + 1, 5 * BLOCK, 7 * BLOCK + 13]
 

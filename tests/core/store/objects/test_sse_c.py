@@ -23,7 +23,7 @@ from garage_lite.core.store.objects.sse_c import (
 from garage_lite.system import SystemEntropy
 from tests.core.store.objects.customer_keys import ENCRYPTION, KEY, OTHER
 from tests.core.store.world import BLOCK, World, pattern
-from tests.stored_blocks import file_contents
+from tests.support.stored_blocks import file_contents
 
 DATA = DataId(bytes(16))
 

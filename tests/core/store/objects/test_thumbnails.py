@@ -20,9 +20,9 @@ from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.table.repair import BlockRefRepair, VersionRepair
 from garage_lite.services.transfer.mirror.source import _changed_ms
 from tests.core.store.world import World, pattern
-from tests.objects import Bytes, put
-from tests.stored_blocks import file_contents
-from tests.thumbnail_images import jpeg
+from tests.support.objects import Bytes, put
+from tests.support.stored_blocks import file_contents
+from tests.support.thumbnail_images import jpeg
 
 KEY = b"photo"
 IMAGE = jpeg()

@@ -22,8 +22,8 @@ from tests.core.blocks_on_disk import put_batch
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, OPTIONS, pattern
 from tests.core.tables_on_disk import as_if_in_a_cluster
-from tests.objects import Bytes
-from tests.waiting import until_async
+from tests.support.objects import Bytes
+from tests.support.waiting import until_async
 
 CONTENT = pattern(BLOCK // 2)
 HASH = blake3(CONTENT).digest()

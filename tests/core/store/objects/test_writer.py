@@ -30,8 +30,8 @@ from garage_lite.core.store.objects.writer import DataWriter, StoreOptions
 from garage_lite.core.table.schema import Update
 from tests.core.store.objects.customer_keys import ENCRYPTION, KEY
 from tests.core.store.world import BLOCK, OPTIONS, World, pattern
-from tests.objects import Bytes
-from tests.waiting import until_async
+from tests.support.objects import Bytes
+from tests.support.waiting import until_async
 
 DATA = DataId(b"d" * 16)
 

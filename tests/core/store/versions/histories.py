@@ -13,7 +13,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions.rename import Renamed, check_rename, rename
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused, RenameRequest
 from garage_lite.core.store.versions.scan import START, page_after
-from tests.objects import get, put
+from tests.support.objects import get, put
 
 OLD, NEW = b"old", b"new"
 

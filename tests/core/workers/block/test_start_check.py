@@ -18,7 +18,7 @@ from tests.core.blocks_on_disk import noise
 from tests.core.workers.block.block_node import Node
 from tests.services.backup.round_trip import first_block, simulated
 from tests.services.backup.world import CONFIG, CONFIG_FILE, SimHost, content
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("medium")
 

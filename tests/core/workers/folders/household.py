@@ -23,11 +23,11 @@ from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.core.workers.folders.tasks import FolderServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Platform, running_node
-from tests.objects import Bytes, get, put
 from tests.sim.cases.scripted import BUCKET, VERSIONED
 from tests.sim.harness.cluster import LOG_FILE_BYTES, config_for
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, SimEntropy, run
+from tests.support.objects import Bytes, get, put
 
 YEAR_MS = 365 * 86_400_000
 SHARED = {"Old/1", "Old/2", "Old/sub/3"}

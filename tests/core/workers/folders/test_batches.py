@@ -23,11 +23,11 @@ from tests.core.store.versions.histories import Histories
 from tests.core.store.world import pattern
 from tests.core.workers.folders import household
 from tests.core.workers.folders.household import Household, problems, simulated, single_node
-from tests.objects import put
 from tests.sim.cases.scripted import BUCKET, ROUND_TRIP, VERSIONED, at, run_on
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
-from tests.thumbnail_images import jpeg
+from tests.support.objects import put
+from tests.support.thumbnail_images import jpeg
 
 medium, slow = pytest.mark.tier("medium"), pytest.mark.tier("slow")
 

@@ -10,11 +10,11 @@ from garage_lite.core.workers.folders import run as runs
 from garage_lite.core.workers.folders import tasks
 from tests.core.workers.folders.household import Household, problems, simulated, single_node
 from tests.disks.hung_node import faulty_host, hung_node
-from tests.objects import put
 from tests.sim.cases.scripted import BUCKET, VERSIONED
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
-from tests.waiting import until_async
+from tests.support.objects import put
+from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("slow")
 HOUR_US = 3_600_000_000

@@ -12,8 +12,8 @@ from garage_lite.core.workers.bucket_restore import RestoreJob
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.web.console.objects.jobs import _rest
 from tests.core.workers.folders.household import problems, simulated
-from tests.objects import Bytes, put
 from tests.sim.cases.scripted import BUCKET, VERSIONED
+from tests.support.objects import Bytes, put
 
 DAY_US = 86_400_000_000
 slow = pytest.mark.tier("slow")

@@ -40,7 +40,7 @@ from tests.core.workers.table.sample_rows import (
     object_row,
     to_the_end,
 )
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 KEPT = {Table.COUNTER, Table.NODE, Table.RESYNC, Table.RESYNC_DUE}
 

@@ -16,7 +16,7 @@ from garage_lite.privileged.folder_reader import FolderReader
 from garage_lite.services.transfer.importing.context import ImportContext
 from garage_lite.services.transfer.importing.record import FolderAccess, ImportOptions
 from garage_lite.services.transfer.importing.service import Imports
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.world import S3World
 
 

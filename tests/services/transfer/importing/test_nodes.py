@@ -20,7 +20,6 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.process import PROGRAM, REGION, NodeProcess
 from tests.services.transfer import provider_mocks as mocks
 from tests.services.transfer.proxy import (
     ALWAYS,
@@ -33,8 +32,9 @@ from tests.services.transfer.proxy import (
     s3_error,
     stall,
 )
-from tests.stored_blocks import file_contents, stored_copies
-from tests.waiting import until_async
+from tests.support.process import PROGRAM, REGION, NodeProcess
+from tests.support.stored_blocks import file_contents, stored_copies
+from tests.support.waiting import until_async
 from tests.web.admin.checked_calls import CHECKER, of
 
 KEY_ID, SECRET = "GK" + "1" * 24, "5ec2e7" * 10 + "abcd"

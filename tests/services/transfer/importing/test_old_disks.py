@@ -17,7 +17,7 @@ from tests.services.transfer.importing.folders import (
     importing_node,  # noqa: F401
     write_files,
 )
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 async def contents(site):

@@ -17,9 +17,9 @@ from garage_lite.node import Node
 from garage_lite.web.admin.handlers.blocks import purge_blocks
 from garage_lite.web.admin.protocol.context import AdminContext
 from tests.core.blocks_on_disk import named, noise
-from tests.objects import Bytes, get, put
 from tests.sim.cases.scripted import BUCKET, run_on
 from tests.sim.harness.cluster import Cluster
+from tests.support.objects import Bytes, get, put
 from tests.web.admin.conftest import CHUNK_BYTES, HERE, Lone
 
 CONTENT = noise(1, 50_000)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from blake3 import blake3
 
 from garage_lite.core.ids import BucketId
-from tests.objects import begin_upload
+from tests.support.objects import begin_upload
 from tests.web.admin.conftest import Lone
 
 

@@ -12,8 +12,8 @@ from garage_lite.core.workers.block.presence import ATTEMPTS_MIN, missing_blocks
 from tests.core.blocks_on_disk import named
 from tests.core.workers.block.block_node import MINUTE_US, Node, always_used
 from tests.sim.harness.loop import run
-from tests.stored_blocks import stored_blocks
-from tests.waiting import until_async
+from tests.support.stored_blocks import stored_blocks
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import lone_node
 from tests.web.admin.health.layouts import lay_out
 

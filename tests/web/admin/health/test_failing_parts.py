@@ -27,7 +27,7 @@ from garage_lite.services.alerts.service import AlertService
 from garage_lite.services.alerts.webhook import Mail, NotSent
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import sample_message
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import lone
 from tests.web.admin.health.receivers import LETTER, full, mail_server, webhook
 

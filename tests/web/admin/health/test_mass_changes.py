@@ -4,7 +4,7 @@ from garage_lite.core.model.lifecycle import EMPTIED, bin_document
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.status_page import health_summary
-from tests.mass_changes import count_deletions
+from tests.support.mass_changes import count_deletions
 from tests.web.admin.checked_calls import Answers
 from tests.web.admin.health.receivers import full, webhook
 

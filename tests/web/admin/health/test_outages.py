@@ -27,7 +27,7 @@ from tests.core.health.services import loaded, observing
 from tests.core.tables_on_disk import TurnedClock
 from tests.outgoing.outages import BUG, FAILURES, outage
 from tests.services.transfer.proxy import FaultyProxy, respond
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import lone
 from tests.web.admin.health.receivers import LETTER, webhook
 from tests.web.admin.health.ticking import after, started

@@ -18,7 +18,7 @@ from garage_lite.web.admin.handlers.health_probes import display_name, safety
 from garage_lite.web.admin.operations import call
 from tests.core.net.mesh.mesh_world import full_mesh, nodes
 from tests.core.net.unchecked_cluster import unchecked_cluster
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import HERE, Lone, lone, with_workers
 
 __all__ = ["lone"]

@@ -6,7 +6,7 @@ from garage_lite.core.errors import QuotaExceeded
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.status_page import health_summary
-from tests.objects import begin_upload, put_part
+from tests.support.objects import begin_upload, put_part
 from tests.web.admin.checked_calls import Answers
 from tests.web.admin.health.receivers import full, webhook
 

@@ -32,8 +32,8 @@ from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
 from tests.core.blocks_on_disk import put_batch
 from tests.core.net.mesh.mesh_world import nodes
-from tests.stored_blocks import Stored, stored_blocks
-from tests.waiting import until_async
+from tests.support.stored_blocks import Stored, stored_blocks
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import HERE, lone, metadata_volume
 from tests.web.admin.handlers.peers import beside
 from tests.web.admin.health.layouts import lay_out

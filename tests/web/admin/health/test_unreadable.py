@@ -10,7 +10,7 @@ from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.web.admin.handlers import health_probes as probes
 from garage_lite.web.s3.protocol.responses import HttpResponse, attach_content
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 from tests.web.admin.conftest import HERE, lone
 from tests.web.admin.health.layouts import lay_out
 

@@ -2,7 +2,7 @@
 
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.service import AlertService
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 
 def started(lone):

@@ -8,9 +8,9 @@ from contextlib import closing, contextmanager
 import pytest
 
 from tests.durability.small_disk import fill_up, small_disk
-from tests.process import NodeProcess
 from tests.release.nodes import TreeNode
-from tests.waiting import until
+from tests.support.process import NodeProcess
+from tests.support.waiting import until
 from tests.web.console.dav.client import FINDER, Space, basic, digest
 from tests.web.console.visitor import new_member
 

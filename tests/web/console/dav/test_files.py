@@ -11,7 +11,7 @@ from contextlib import closing
 import pytest
 
 from tests.e2e.client import Client
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.dav.client import ENCRYPTED, EXPLORER, FINDER, Space, basic, date_body
 from tests.web.console.dav.habits import AGENTS, DATE, explorer, finder, office, replay
 from tests.web.s3.auth.policies import deny

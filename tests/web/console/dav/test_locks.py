@@ -4,7 +4,7 @@ import tracemalloc
 
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.web.console.dav.locks import LOCK_SECONDS_MAX, LOCKS_BYTES_MAX, Lock, Locks
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.dav.client import EXPLORER, FINDER, OFFICE, date_body, lock_body
 from tests.web.console.dav.habits import DATE
 

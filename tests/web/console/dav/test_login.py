@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import garage_lite
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.dav.client import EXPLORER, OFFICE, Dav, basic, digest
 from tests.web.console.visitor import PASSWORD, link_status, new_member
 

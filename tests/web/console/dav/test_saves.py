@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from tests.e2e.client import Client
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 from tests.web.console.dav.client import ENCRYPTED, OFFICE, Space
 from tests.web.console.dav.habits import AGENTS, davfs2, office, replay, vim
 from tests.web.console.visitor import link_status, new_member

@@ -18,7 +18,7 @@ import pytest
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
-from tests.waiting import until
+from tests.support.waiting import until
 
 JOINED_SECONDS_MAX = 240
 

@@ -12,7 +12,7 @@ from garage_lite.web.console.objects.request import send_all
 from garage_lite.web.s3.archive.selection import Selection, fits, zipped
 from tests.core.store.files.support import files_of
 from tests.core.store.world import World, pattern
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 HOSTILE = [
     "../x", "_/x", "/x", "x", "./x", "a//b", "a/b", "a", "a.txt", "a\\..\\b", "a/_/b", "C:/x",

@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.conftest import ConsoleNode
 from tests.release.nodes import TreeNode
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import PASSWORD, Visitor, boto_for, new_member, with_space
 
 pytestmark = pytest.mark.tier("slow")

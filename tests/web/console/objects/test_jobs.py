@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e.browser import PASSWORD
-from tests.waiting import until
+from tests.support.waiting import until
 from tests.web.console.visitor import Visitor, link_status, new_member
 
 pytestmark = pytest.mark.tier("slow")

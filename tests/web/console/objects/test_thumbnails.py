@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.e2e.browser import PASSWORD
-from tests.thumbnail_images import jpeg, lossy
+from tests.support.thumbnail_images import jpeg, lossy
 from tests.web.console.visitor import Visitor, new_member
 
 pytestmark = pytest.mark.tier("slow")

@@ -14,7 +14,7 @@ import pytest
 import pytest_asyncio
 
 from tests.core.store.world import pattern
-from tests.stored_blocks import file_contents
+from tests.support.stored_blocks import file_contents
 from tests.web.s3.handlers.sse_c import (
     KEY,
     NAME,

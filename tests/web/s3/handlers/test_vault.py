@@ -24,8 +24,8 @@ from garage_lite.core.store.catalog.bucket_rows import bucket_update
 from garage_lite.core.store.objects.lock import changes, vault
 from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
 from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL, parse_date
-from tests import sigv4
 from tests.core.workers.expiration import DAY_S, rule
+from tests.support import sigv4
 from tests.web.forms import post, signed_fields
 from tests.web.s3.handlers.locking import BYPASS, Locking
 from tests.web.s3.handlers.multipart import begin, complete_xml, put_part

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.process import NodeProcess
+from tests.support.process import NodeProcess
 
 
 @pytest.fixture(name="node")

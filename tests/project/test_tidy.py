@@ -21,7 +21,7 @@ import pytest
 pytestmark = pytest.mark.timeout(600)
 """The first test parses all files, which is slow on a busy machine."""
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 PACKAGE = "garage_lite"
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
@@ -504,10 +504,14 @@ def test_no_test_file_is_imported() -> None:
     assert not bad
 
 
+def test_every_test_and_support_module_is_in_a_folder() -> None:
+    assert {path.name for path in (ROOT / "tests").glob("*.py")} == {"__init__.py", "conftest.py"}
+
+
 SHARED_NAMES = {"node", "bucket", "make_bucket", "put", "get", "fill"}
 SHARED_NAMES |= {"upload", "begin_upload", "put_part"}
 MAY_DEFINE_SHARED_NAMES = {
-    "tests/objects.py": {"put", "get", "begin_upload", "put_part"},
+    "tests/support/objects.py": {"put", "get", "begin_upload", "put_part"},
     "tests/sim/cases/scripted.py": {"put", "get"},
     "tests/web/s3/handlers/multipart.py": {"put_part"},
     "tests/cli/conftest.py": {"node"},
@@ -537,7 +541,7 @@ def test_cluster_tests_read_blocks_only_at_rest() -> None:
         file.path
         for file in summaries("tests")
         if Path(file.path).match("cluster/test_*")
-        if any(name.startswith("tests.stored_blocks") for name in file.imports)
+        if any(name.startswith("tests.support.stored_blocks") for name in file.imports)
     ]
     assert not bad
 
@@ -567,16 +571,16 @@ def test_polling_loops_are_recognized(code: str, expected: bool) -> None:
 
 
 def test_tests_have_no_polling_loops_of_their_own() -> None:
-    """They use `until` and `until_async` from tests/waiting.py."""
+    """They use `until` and `until_async` from tests/support/waiting.py."""
     assert not [f"{file.path}:{line}" for file in summaries("tests") for line in file.polling_lines]
 
 
 MAY_SKIP_IN_CI = {
-    "tests/requirements.py",
+    "tests/support/requirements.py",
     "tests/core/net/mesh/test_mesh_failures.py",  # without IPv6
     "tests/core/test_paxos_model.py",  # by BALLOT_SEED
     "tests/fuzz/test_fuzz.py",  # where atheris has no wheel
-    "tests/test_system.py",  # without glibc
+    "tests/server/test_system.py",  # without glibc
 }
 
 
@@ -589,7 +593,7 @@ def is_skip(node: ast.AST) -> bool:
 
 
 def test_tests_are_skipped_only_outside_ci() -> None:
-    """A test that lacks a program or a privilege uses tests/requirements.py."""
+    """A test that lacks a program or a privilege uses tests/support/requirements.py."""
     assert {file.path for file in summaries("tests") if file.skips} == MAY_SKIP_IN_CI
 
 

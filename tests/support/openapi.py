@@ -1,7 +1,7 @@
 """Generates the OpenAPI document from the types in garage_lite/web/admin/api/.
 
 It reads their source, because the descriptions are docstrings and an alias has its name only there.
-`python -m tests.reference` writes the file.
+`python -m tests.support.reference` writes the file.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ import pytest
 from garage_lite.core.limits import MEMORY_BYTES, MIB
 from tests.bench import memory, transfers
 from tests.bench.household import Household, generate
-from tests.process import NODE_ENVIRONMENT
+from tests.support.process import NODE_ENVIRONMENT
 
 
 @pytest.mark.timeout(900)

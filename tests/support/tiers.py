@@ -22,7 +22,7 @@ import re
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
-ROOT: Final = Path(__file__).parent.parent
+ROOT: Final = Path(__file__).parents[2]
 STANDARD: Final = "standard"
 SMALL_BOARD: Final = "small-board"
 """This part takes over 20 minutes, so it runs only when named: "long" and "all" leave it out."""
@@ -122,7 +122,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/cli/export/test_running_node.py",
         "tests/web/s3/test_probes.py",
         "tests/web/s3/test_small_disk.py",
-        "tests/test_peak_memory.py",
+        "tests/server/test_peak_memory.py",
     ),
     "applications": ("tests/clients",),
     "medium": (
@@ -320,7 +320,7 @@ SELECTION: Final = (
     "tests/appliance/test_new_card.py::test_a_new_card_gets_everything_back_from_the_old_disk",
     "tests/services/auto_update/test_service.py",
     "tests/services/dynamic_dns/test_outages.py::test_updates_go_on_after_weeks_of_an_outage[duckdns-404]",
-    "tests/test_sparse_python.py",
+    "tests/server/test_sparse_python.py",
     "tests/fuzz/test_fuzz.py",
     "tests/services/backup/test_released_data.py",
     "tests/services/backup/test_commands.py::test_a_node_imports_no_backup_engine_until_it_is_used",

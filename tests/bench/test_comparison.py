@@ -10,8 +10,8 @@ import pytest
 
 from tests import bench
 from tests.bench import compare
-from tests.process import PROGRAM
-from tests.tiers import ROOT
+from tests.support.process import PROGRAM
+from tests.support.tiers import ROOT
 
 
 def test_each_server_takes_each_place_in_turn():

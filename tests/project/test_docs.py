@@ -14,10 +14,10 @@ from garage_lite.core.limits import GIB, KIB, MIB, TIB
 from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS
-from tests import reference
 from tests.release.archives import RELEASES
+from tests.support import reference
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 CODE = "\n".join(path.read_text() for path in sorted((ROOT / "garage_lite").rglob("*.py")))
 README = (ROOT / "README.md").read_text()
 MANUAL = ROOT / "garage_lite/web/manual"
@@ -70,7 +70,7 @@ def test_set_up_is_one_line_each() -> None:
 
 @pytest.mark.parametrize("name", reference.PAGES)
 def test_generated_pages_are_current(name) -> None:
-    assert PAGES[name] == reference.page(name), "run `python -m tests.reference`"
+    assert PAGES[name] == reference.page(name), "run `python -m tests.support.reference`"
 
 
 def test_the_manual_has_two_parts_and_a_short_guide() -> None:

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import process
-from tests.process import NodeProcess
-from tests.sigv4 import Client
+from tests.support import process, sparse_python
+from tests.support.process import NodeProcess
+from tests.support.sigv4 import Client
 
 pytestmark = pytest.mark.tier("slow")
 
@@ -22,8 +22,7 @@ SIZES = (100, 20_000, 3_000_000)
 
 @pytest.fixture(name="node")
 def sparse_node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[NodeProcess]:
-    program = Path(__file__).with_name("sparse_python.py")
-    monkeypatch.setattr(process, "PROGRAM", [sys.executable, "-P", str(program)])
+    monkeypatch.setattr(process, "PROGRAM", [sys.executable, "-P", sparse_python.__file__])
     with NodeProcess(tmp_path) as node:
         yield node
 

@@ -1,15 +1,25 @@
 """Known faults of Garage that this program is designed to avoid, each with its tests.
 
-The entries have the same form as those in tests/invariants.py.
+The entries have the same form as those in tests/support/invariants.py.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from tests.invariants import CLUSTER, CORE, DISK, FAULTS, QUORUM, SEEDS, STORE, TABLE, Promise
+from tests.support.invariants import (
+    CLUSTER,
+    CORE,
+    DISK,
+    FAULTS,
+    QUORUM,
+    SEEDS,
+    STORE,
+    TABLE,
+    Promise,
+)
 
-CONFIG: Final = "tests/test_config.py::test_a_minimal_file_and_our_defaults"
+CONFIG: Final = "tests/config/test_config.py::test_a_minimal_file_and_our_defaults"
 
 KNOWN_FAULTS: Final = (
     Promise(

@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
-from tests.sigv4 import Client, Signer
-from tests.waiting import until
+from tests.support.sigv4 import Client, Signer
+from tests.support.waiting import until
 
 PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m garage_lite"))
 """The command under test.

@@ -9,7 +9,7 @@ from tests.bench import engine, household
 from tests.bench.filling import run_sizes
 from tests.bench.probe.engine_counts import PageCache
 from tests.bench.probed import Probe
-from tests.stored_blocks import file_contents
+from tests.support.stored_blocks import file_contents
 
 FILES = 1500
 """These make two sorted runs."""

@@ -15,7 +15,7 @@ from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from tests.core.net.unchecked_cluster import unchecked_cluster
-from tests.node_settings import settings
+from tests.support.node_settings import settings
 
 
 async def test_settings_reach_their_part(tmp_path: Path) -> None:

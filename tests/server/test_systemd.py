@@ -16,9 +16,9 @@ from aiohttp import ClientSession, web
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.web.admin.service import open_port
 from tests.core.disk.lsm.metadata_world import open_store
-from tests.process import NodeProcess
 from tests.sim.harness.files import SimFiles
-from tests.waiting import until_async
+from tests.support.process import NodeProcess
+from tests.support.waiting import until_async
 
 PROCESS = 4711
 

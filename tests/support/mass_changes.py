@@ -7,7 +7,7 @@ from garage_lite.core.model.lifecycle import bin_document
 from garage_lite.core.model.mass_changes import Burst
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.service import Files
-from tests.objects import Bytes
+from tests.support.objects import Bytes
 
 
 def files_of(node, bucket="home"):

@@ -1,10 +1,10 @@
 """Generates the manual's lists of commands, settings, operations and metrics from the code, and
 the OpenAPI document from its types.
 
-    python -m tests.reference
+    python -m tests.support.reference
 
 A page is hand-written up to MARKER. The pages are committed, so that they can be read in the source
-tree and cost a node no memory. tests/test_docs.py fails while one is out of date.
+tree and cost a node no memory. tests/project/test_docs.py fails while one is out of date.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from garage_lite.web.k2v.operations import OPERATIONS as K2V_OPERATIONS
 from garage_lite.web.s3.auth.actions import RULES
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS as S3_OPERATIONS
-from tests import openapi
+from tests.support import openapi
 from tests.web.admin.conftest import lone_node
 
 MARKER = "The rest of this page is generated from the code.\n"

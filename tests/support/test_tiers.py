@@ -11,10 +11,10 @@ import pytest
 
 import bootstrap
 import testrun
-from tests import tiers
 from tests.release.archives import RELEASES
+from tests.support import tiers
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 PYTEST = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider")
 
 
@@ -31,7 +31,7 @@ def own_times(tmp_path, monkeypatch):
 
 def test_every_rule_names_a_folder_or_a_file():
     absent = [rule for rule in tiers.TIER_OF_RULE if not (ROOT / rule).exists()]
-    assert not absent, "renamed or removed: update tests/tiers.py"
+    assert not absent, "renamed or removed: update tests/support/tiers.py"
 
 
 def test_no_rule_is_listed_twice():
@@ -72,9 +72,10 @@ def small_suite(tmp_path):
     (tmp_path / "pytest.ini").write_text(
         f"[pytest]\ntestpaths = tests\npythonpath = {ROOT / 'packaging'}\n"
     )
-    for file in (ROOT / "tests").glob("*.py"):
-        if not file.name.startswith("test_"):
-            shutil.copy(file, tmp_path / "tests")
+    for name in ("__init__.py", "conftest.py"):
+        shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
+    without_tests = shutil.ignore_patterns("test_*", "__pycache__")
+    shutil.copytree(ROOT / "tests/support", tmp_path / "tests/support", ignore=without_tests)
     shutil.copytree(ROOT / "tests/cluster/delay", tmp_path / "tests/cluster/delay")
     for name in ("__init__.py", "peer_delay.py"):
         shutil.copy(ROOT / "tests/cluster" / name, tmp_path / "tests/cluster")
@@ -202,7 +203,7 @@ def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
 @pytest.mark.tier("medium")
 def test_only_the_selection_runs_and_a_stale_entry_is_refused(small_suite):
     def select(*entries):
-        with (small_suite / "tests" / "tiers.py").open("a") as file:
+        with (small_suite / "tests/support/tiers.py").open("a") as file:
             file.write(f"SELECTION = {entries!r}\n")
         return tiers_that_ran(small_suite, "--tier=long", "--selection", "-n1")
 
@@ -210,14 +211,14 @@ def test_only_the_selection_runs_and_a_stale_entry_is_refused(small_suite):
     assert select("tests/test_all.py::test_in[slow]") == sorted(["slow", *tiers.WHOLE_IN_CI])
     with pytest.raises(subprocess.CalledProcessError) as refusal:
         select("tests/test_all.py::test_in", "tests/test_all.py::test_i")
-    assert "update tests/tiers.py: ['tests/test_all.py::test_i']" in refusal.value.output
+    assert "update tests/support/tiers.py: ['tests/test_all.py::test_i']" in refusal.value.output
 
 
 @pytest.mark.tier("medium")
 @pytest.mark.parametrize(("ci", "outcome"), [("", "2 skipped"), ("true", "2 failed, 1 error")])
 def test_a_missing_program_skips_a_test_except_in_ci(small_suite, ci, outcome):
     (small_suite / "tests" / "test_all.py").write_text(
-        "import subprocess, pytest\nfrom tests.requirements import require_programs\n"
+        "import subprocess, pytest\nfrom tests.support.requirements import require_programs\n"
         "@pytest.fixture\ndef key(): subprocess.run(['openssl'])\n"
         "def test_by_a_fixture(key): pass\n"
         "def test_by_name(): require_programs('openssl')\n"

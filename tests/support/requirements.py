@@ -10,7 +10,7 @@ from typing import NoReturn
 import pytest
 
 from environment import is_ci
-from tests.process import CLIENT_PATH
+from tests.support.process import CLIENT_PATH
 
 
 def unavailable(reason: str) -> NoReturn:

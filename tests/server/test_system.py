@@ -22,7 +22,7 @@ from garage_lite.system import (
     release_program_pages,
 )
 from tests.bench.usage import Processes
-from tests.waiting import until_async
+from tests.support.waiting import until_async
 
 MIB = 1 << 20
 PIECE_BYTES = 64 * 1024

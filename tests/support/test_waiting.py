@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.sim.harness import loop
-from tests.waiting import until, until_async
+from tests.support.waiting import until, until_async
 
 
 def test_until_returns_the_first_true_value():

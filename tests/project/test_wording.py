@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-SOURCE = Path(__file__).parent.parent / "garage_lite"
+SOURCE = Path(__file__).parents[2] / "garage_lite"
 WORDS = r"""[rf]{0,2}["`/][^"`\n]*?\b[A-Za-z]{2,}[:,]? [A-Za-z({][^"`\n]*["`/]"""
 CONSTANT = re.compile(
     rf"\n(?:const )?(_?[A-Z_]+)(?:: Final)? = (?:re\.compile)?\(?\s*{WORDS}",

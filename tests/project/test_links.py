@@ -10,7 +10,7 @@ from garage_lite.web.admin.manual import _RENAMED, DIRECTORY, PATH, manual_page
 from garage_lite.web.admin.markdown import anchor_of, sections
 from tests.release.archives import RELEASES
 from tests.release.released_code import extract_release
-from tests.tiers import ROOT
+from tests.support.tiers import ROOT
 
 DOCUMENTS = [
     path

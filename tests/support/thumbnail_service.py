@@ -12,10 +12,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.requirements import require_programs
-from tests.thumbnail_images import frame, jpeg
+from tests.support.requirements import require_programs
+from tests.support.thumbnail_images import frame, jpeg
 
-UNITS = Path(__file__).parent.parent / "packaging/debian"
+UNITS = Path(__file__).parents[2] / "packaging/debian"
 SOCKET_VARIABLE = "GARAGE_LITE_THUMBNAIL_SOCKET"
 RESULT = jpeg(frames=frame(120, 90)) + b"\xff\xd9"
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.invariants import INVARIANTS, SEEDS, Promise
-from tests.known_faults import KNOWN_FAULTS
+from tests.support.invariants import INVARIANTS, SEEDS, Promise
+from tests.support.known_faults import KNOWN_FAULTS
 
-ROOT = Path(__file__).parent.parent
+ROOT = Path(__file__).parents[2]
 PROMISES = (*INVARIANTS, *KNOWN_FAULTS)
 
 
@@ -85,7 +85,7 @@ def test_the_tests_of_a_row_are_there(promise: Promise) -> None:
 @pytest.mark.parametrize(
     "row",
     [
-        Promise("a", "A.", ("tests/test_promises.py::test_nothing",)),
+        Promise("a", "A.", ("tests/support/test_promises.py::test_nothing",)),
         Promise("a", "A.", ("tests/no_such_file.py::test_nothing",)),
         Promise("a", "A.", (SEEDS,), ("no such workload",)),
         Promise("a", "A.", (SEEDS,)),

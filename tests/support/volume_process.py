@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from garage_lite.config.volume import prepare_volume
-from tests.process import PROGRAM, Key, NodeProcess, free_ports
+from tests.support.process import PROGRAM, Key, NodeProcess, free_ports
 
 
 class VolumeProcess(NodeProcess):

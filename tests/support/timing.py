@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tiers import Result
+from tests.support.tiers import Result
 
 
 def _cpu_seconds() -> float:

@@ -5,10 +5,10 @@ import sys
 
 import pytest
 
-from tests.tiers import ROOT
+from tests.support.tiers import ROOT
 
 TESTS = """
-from tests import memory_limit
+from tests.support import memory_limit
 
 def test_small():
     memory_limit.WORKER_BYTES_MAX = memory_limit.peak_bytes() + 20 * 10**6
@@ -24,7 +24,13 @@ def test_later():
 @pytest.mark.tier("medium")
 def test_the_run_fails_and_names_the_test_that_exceeded_the_limit(tmp_path):
     (tmp_path / "test_sizes.py").write_text(TESTS)
-    options = ("-p", "tests.memory_limit", "--disable-plugin-autoload", "--rootdir", tmp_path)
+    options = (
+        "-p",
+        "tests.support.memory_limit",
+        "--disable-plugin-autoload",
+        "--rootdir",
+        tmp_path,
+    )
     command = [sys.executable, "-m", "pytest", *options, tmp_path]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 1, done.stdout + done.stderr
