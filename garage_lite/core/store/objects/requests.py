@@ -49,6 +49,8 @@ class WriteCondition:
     if_version: ObjectVersion | None = None
     """Requires that exactly this version is current and that its attributes are unchanged, apart
     from its thumbnail."""
+    if_size: int | None = None
+    """The size that the object of `if_match` must have."""
 
 
 def check_write(condition: WriteCondition | None, current: ObjectVersion | None) -> None:
@@ -74,7 +76,10 @@ def check_write(condition: WriteCondition | None, current: ObjectVersion | None)
     if condition.if_match is not None:
         if current is None or not exists:
             raise NoSuchKey
-        if not etag_matches(condition.if_match, current):
+        if not etag_matches(condition.if_match, current) or condition.if_size not in (
+            None,
+            current.size,
+        ):
             raise PreconditionFailed(condition="If-Match")
 
 

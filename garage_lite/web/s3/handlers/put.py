@@ -32,12 +32,11 @@ from garage_lite.web.s3.protocol.headers import (
     wants_sse_s3,
     write_condition,
 )
-from garage_lite.web.s3.protocol.request import S3Request
+from garage_lite.web.s3.protocol.request import S3Request, parse_number
 from garage_lite.web.s3.protocol.responses import malformed_xml, parse_body, xml_response
 from garage_lite.web.s3.protocol.tags import parse_tagging_header
 from garage_lite.web.s3.protocol.xml import escape
 
-_UNSUPPORTED_CONDITIONS: Final = frozenset(["LastModifiedTime", "Size"])
 _FORBIDDEN_PARAMETERS: Final = {
     "partNumber": "partNumber without uploadId",
     "versionId": "a version-id.",
@@ -185,12 +184,15 @@ def _keys_to_delete(body: bytes) -> tuple[list[DeleteKey], bool]:
         key = values.get("Key")
         if key is None:
             raise malformed_xml()
-        if any(map(values.get, _UNSUPPORTED_CONDITIONS)):
+        etag, size = values.get("ETag"), parse_number(text := values.get("Size", "").strip())
+        if values.get("LastModifiedTime") or (text and not etag):
             raise S3Error(
-                "NotImplemented", "A conditional delete supports only the ETag as its condition."
+                "NotImplemented",
+                "A conditional delete supports only an ETag, with or without a Size.",
             )
-        etag = values.get("ETag")
-        condition = WriteCondition(if_match=etag) if etag else None
+        if text and size is None:
+            raise malformed_xml()
+        condition = WriteCondition(if_match=etag, if_size=size) if etag else None
         wanted.append(DeleteKey(key.encode(), values.get("VersionId") or None, condition))
     if len(wanted) > DELETE_KEYS_MAX or (not wanted and root.children and not root.child("Quiet")):
         raise malformed_xml()

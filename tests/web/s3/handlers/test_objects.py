@@ -374,6 +374,34 @@ async def test_a_deletion_on_a_condition_that_is_not_built_deletes_nothing(w: S3
     assert (await w.call("GET", "/bucket/k")).body == b"content"
 
 
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_delete_objects_checks_a_size_beside_an_etag(w: S3World, is_versioned: bool) -> None:
+    """Nextcloud 32.0 sends the entries of a listing as they are."""
+    if is_versioned:
+        enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+        assert (await w.call("PUT", "/bucket", "versioning=", body=enabled)).status == 200
+    one, empty = (f'"{md5(each).hexdigest()}"' for each in (b"one", b""))
+    entries = {
+        "same": (b"one", one, 3),
+        "empty": (b"", empty, 0),
+        "any": (b"two", "*", " 3 "),
+        "changed": (b"two", one, 3),
+        "longer": (b"three", "*", 3),
+        "wrong": (b"one", one, 0),
+    }
+    rows = ""
+    for name, (content, etag, size) in entries.items():
+        await w.call("PUT", f"/bucket/{name}", body=content)
+        rows += f"<Object><Key>{name}</Key><ETag>{etag}</ETag><Size>{size}</Size></Object>"
+    body = f"<Delete>{rows}</Delete>".encode()
+    assert (await delete(w, body.replace(b" 3 ", b"three"))).code == "MalformedXML"
+    answer = (await delete(w, body)).xml("DeleteResult")
+    assert [item.value("Key") for item in answer.all("Deleted")] == ["same", "empty", "any"]
+    assert [item.value("Code") for item in answer.all("Error")] == ["PreconditionFailed"] * 3
+    left = (await w.call("GET", "/bucket")).xml("ListBucketResult").all("Contents")
+    assert [item.value("Key") for item in left] == ["changed", "longer", "wrong"]
+
+
 async def test_delete_objects(w: S3World) -> None:
     for name in ("a", "b", "c"):
         await w.call("PUT", f"/bucket/{name}", body=b"x")
