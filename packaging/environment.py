@@ -30,13 +30,15 @@ MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
 NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 HELM = ROOT / "build" / "helm" / "bin" / "helm"
 GECKODRIVER = ROOT / "build" / "geckodriver" / "bin" / "geckodriver"
+RCLONE = ROOT / "build" / "rclone" / "bin" / "rclone"
 CONDA_PACKAGES = {
     MINIO_CLIENT: "minio-client",
     NEWEST_PYTHON: "python=3.15",
     HELM: "kubernetes-helm",
     GECKODRIVER: "geckodriver",
+    RCLONE: "rclone>=1.73",
 }
-"""Programs that Debian 12 lacks, and the package of each on conda-forge."""
+"""Programs that Debian 12 lacks or has in an old version, and their packages on conda-forge."""
 
 SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 _REPLACE_ARGUMENT = """\

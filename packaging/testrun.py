@@ -114,7 +114,7 @@ REQUIREMENTS: Final = {
         libraries=("python3-boto3", "ruby-aws-sdk-s3"),
         applications=True,
         node_modules=True,
-        from_conda=(environment.MINIO_CLIENT,),
+        from_conda=(environment.MINIO_CLIENT, environment.RCLONE),
         # WebDAV clients, and the editors that save on their drives
         outside_selection=(
             *("cadaver", "davfs2", "procps", "vim", "libreoffice-writer", "python3-uno"),

@@ -273,7 +273,6 @@ SELECTION: Final = (
     "tests/sim/cases/test_absences.py::test_a_full_box_is_named_as_the_obstacle_of_a_removal",
     "tests/sim/test_folders.py::test_a_resumed_job_copies_no_file_twice[plain-family-move]",
     "tests/core/workers/folders/test_member_moves.py::test_a_job_goes_by_the_present_rights",
-    "tests/web/console/test_devices.py::test_rclone_copies_with_its_default_settings",
     "tests/sim/cases/test_dead_nodes.py::test_a_replaced_node_that_comes_back_revives_no_deleted_object",
     "tests/sim/cases/test_healing.py::test_a_new_data_disk_is_filled_once",
     "tests/sim/cases/test_space.py::test_a_limit_refuses_writes_until_objects_are_deleted",
@@ -334,7 +333,9 @@ SELECTION: Final = (
     "tests/web/console/objects/test_jobs.py::test_a_job_goes_on_after_a_kill_without_a_visit",
     "tests/web/console/objects/test_rename_rights.py",
     "tests/sim/cases/test_rename.py::test_a_power_cut_at_every_step[versioned]",
-    # applications: only Debian's, because CI does not install those from PyPI
+    # applications: CI installs those from Debian and conda-forge, but not those from PyPI
+    "tests/clients/test_rclone_devices.py::test_rclone_finds_the_folder_and_copies_to_it[Debian]",
+    "tests/clients/test_rclone_devices.py::test_rclone_finds_the_folder_and_copies_to_it[conda-forge]",
     "tests/clients/test_programs.py",
     "tests/clients/test_reverse_proxies.py::test_keys_arrive_unchanged",
     "tests/clients/test_webdav.py::test_litmus",

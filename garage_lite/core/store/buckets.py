@@ -36,6 +36,7 @@ from garage_lite.core.errors import (
     UploadsInProgress,
 )
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, VersionId
+from garage_lite.core.model.access.presets import grants_of
 from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.compatibility import IGNORE_LEADING_SLASH
@@ -178,7 +179,7 @@ class Buckets:
         The key gets all permissions. Of several concurrent creations of one name, exactly one
         succeeds.
 
-        Raises InvalidName, BucketAlreadyOwned (the key has a permission on the existing bucket),
+        Raises InvalidName, BucketAlreadyOwned (the key has a permission or preset on the bucket),
         BucketAlreadyExists, or AccessDenied (the key may not create buckets).
         """
         check_bucket_name(name, allow_punycode=self._allow_punycode)
@@ -187,7 +188,8 @@ class Buckets:
             key = stored_key(view, access_key_id)
             taken = target_of(view, name, key)
             if taken is not None:
-                owned = taken.permissions_of(access_key_id)
+                has_preset = any(each.key_id == access_key_id for each in grants_of(taken))
+                owned = has_preset or taken.permissions_of(access_key_id)
                 raise BucketAlreadyOwned if owned else BucketAlreadyExists
             if not key.create_bucket.value:
                 raise AccessDenied("Access Denied: this key may not create buckets.")

@@ -18,12 +18,10 @@ from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     BITS,
     NOT_SIGNED,
-    action_of,
     bind_variables,
     check_access,
     check_owner,
-    denial,
-    must_hide,
+    hide_existence,
 )
 from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import (
@@ -207,8 +205,8 @@ async def _dispatch(
             request.body = body = _body(request, stream, send_continue)
         return await handler(context, request)
     except Exception as error:
-        if request.by_policy and must_hide(request, error):
-            raise denial(request, action_of(request)) from error
+        if request.by_policy:
+            hide_existence(request, error)
         raise
     finally:
         if body is not None:

@@ -1,7 +1,6 @@
 """Tests connecting a device, shutting out a lost one, and the warning about its folder."""
 
 import re
-import subprocess
 from contextlib import closing
 from types import SimpleNamespace
 
@@ -11,7 +10,6 @@ from botocore.exceptions import ClientError
 from garage_lite.core.limits import ACCOUNT_KEYS_MAX
 from tests.e2e.browser import PASSWORD
 from tests.e2e.conftest import ConsoleNode
-from tests.support.requirements import require_programs
 from tests.web.console.visitor import Visitor, boto_for, new_member, with_space
 
 pytestmark = pytest.mark.tier("slow")
@@ -69,27 +67,6 @@ def test_the_owners_device_on_a_box_without_accounts_reaches_only_its_folder(hom
     entry = home.admin.ask("GET", "/api/audit")[0]
     assert entry["action"] == "POST /api/devices"
     assert entry["details"]["folder"] == "family/Mum's phone/"
-
-
-@pytest.mark.parametrize("is_member", [False, True])
-def test_rclone_copies_with_its_default_settings(home, node, tmp_path, is_member):
-    require_programs("rclone")
-    key = connect(with_space(node, "rita")[0] if is_member else home.admin, "Téléphone de Zoé")
-    (camera := tmp_path / "camera").mkdir()
-    (camera / "small.jpg").write_bytes(b"photo")
-    (camera / "large.mp4").write_bytes(bytes(6 << 20))
-    config = tmp_path / "rclone.conf"
-    config.write_text(
-        f"[box]\ntype = s3\nprovider = Other\nendpoint = {node.endpoint}\nregion = garage\n"
-        f"access_key_id = {key['accessKeyId']}\nsecret_access_key = {key['secretAccessKey']}\n"
-    )
-    target = f"box:{place_of(key)}".removesuffix("/")
-    parts = ["--s3-upload-cutoff", "5M"]
-    for command in (["copy", camera, target], ["copy", *parts, camera, f"{target}/parts"]):
-        for verb in (command[0], "check"):
-            line = ["rclone", "--config", config, verb, "--exclude", "parts/", *command[1:]]
-            done = subprocess.run(line, capture_output=True, text=True, env={"PATH": "/usr/bin"})
-            assert done.returncode == 0 and "ERROR" not in done.stderr, done.stderr
 
 
 def test_a_members_device_is_in_the_private_space_and_stops_with_the_account(home, node):

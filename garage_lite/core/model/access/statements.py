@@ -107,6 +107,12 @@ class Policy:
         """Return whether an Allow statement covers the action and key, under some condition."""
         return any(each.everyone or key_id in each.key_ids for each in self._allows.get(action, ()))
 
+    def denies(self, action: str, key_id: str, key: str | None, facts: Facts) -> bool:
+        for each in self._denies.get(action, ()):
+            if (key_id in each.key_ids) != each.everyone and each.applies(key, facts):
+                return True
+        return False
+
     def denies_by_name(self, action: str, key_id: str, key: str, facts: Facts) -> bool:
         """Return whether a Deny matches that has the action in `Action`.
 
@@ -140,9 +146,8 @@ class Policy:
 
         If `restricted`, the Allow statements for everyone do not count.
         """
-        for each in self._denies.get(action, ()):
-            if (key_id in each.key_ids) != each.everyone and each.applies(key, facts):
-                return False
+        if action in self._denies and self.denies(action, key_id, key, facts):
+            return False
         if granted:
             return True
         for each in self._allows.get(action, ()):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.core.errors import AccessDenied
+from garage_lite.core.errors import AccessDenied, NoSuchKey
 from garage_lite.core.model.access.actions import (
     GET_LOCATION,
     GET_OBJECT,
@@ -34,6 +34,7 @@ from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.s3.auth.actions import ACTIONS, RULES
 from garage_lite.web.s3.auth.facts import RequestFacts
+from garage_lite.web.s3.auth.own_folders import toward_own
 from garage_lite.web.s3.protocol.errors import as_s3_error
 from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
@@ -51,6 +52,7 @@ _EDIT: Final = int(Permission.EDIT)
 _GRANTED_BY_ACLS: Final = frozenset([LIST_BUCKET, *NEEDED_WITH_ACLS])
 _REPAIRS: Final = frozenset(["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy"])
 _NEEDS_KEY: Final = _REPAIRS | {"DeleteBucket"}
+_SHOWS_FOLDERS: Final = frozenset(["ListObjects", "ListObjectsV2", "ListObjectVersions"])
 _KEYS_IN_BODY: Final = frozenset(["DeleteObjects", "PostObject"])
 
 
@@ -138,7 +140,8 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
     """Authorize a request on its bucket, as far as its head tells. Raises AccessDenied.
 
     `granted` tells whether the key has the operation's permission. Sets `by_policy` if that is not
-    what allows the request, and `checks_object` if the decision needs the stored object.
+    what allows the request, `checks_object` if the decision needs the stored object, and
+    `shown_folders` for a listing above the requester's folders.
     """
     name, policy = request.operation.name, policy_for(request, bucket)
     action = ACTIONS[name]
@@ -170,8 +173,13 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
         request.checks_object = facts.needs_version
         if policy is not None and action in LISTINGS and name != "HeadBucket":
             _check_missing_prefix(facts, action)
-    elif action == GET_OBJECT and may_list_key(facts):
+    elif action == GET_OBJECT and (may_list_key(facts) or _names_own_folder(facts)):
         request.checks_object = True  # A missing object is reported as missing.
+    elif name in _SHOWS_FOLDERS and request.query.get("delimiter") == "/":
+        prefix = request.query.get("prefix", "")
+        request.shown_folders = toward_own(request, _authority(facts), action, prefix)
+        if not request.shown_folders:
+            raise error
     elif name != "HeadBucket" or not _may_head_by_preset(facts):
         raise error
 
@@ -231,13 +239,25 @@ def may_list_key(target: RequestFacts) -> bool:
     return _authority(facts).allows(facts, LIST_BUCKET)
 
 
-def must_hide(request: S3Request, error: Exception) -> bool:
-    """Return whether the error would reveal a missing object to a requester who may not list."""
-    return (
-        as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
-        and ACTIONS[request.operation.name] in ON_EXISTING_OBJECTS
-        and not may_list_key(RequestFacts(request))
-    )
+def _names_own_folder(target: RequestFacts) -> bool:
+    """Return whether the target's key is the name of the requester's folder or of one above it."""
+    name = target.key.removesuffix(b"/")
+    return name + b"/" in toward_own(target.request, _authority(target), LIST_BUCKET, name.decode())
+
+
+def hide_existence(request: S3Request, error: Exception) -> None:
+    """Raise another error if this one tells a requester who may not list whether a key exists."""
+    is_missing = as_s3_error(error).code in ("NoSuchKey", "NoSuchVersion")
+    reveals, action = is_missing or isinstance(error, AccessDenied), action_of(request)
+    if (
+        reveals
+        and action in ON_EXISTING_OBJECTS
+        and not may_list_key(facts := RequestFacts(request))
+    ):
+        if action == GET_OBJECT and _names_own_folder(facts):
+            raise NoSuchKey from error
+        if is_missing:
+            raise denial(request, action) from error
 
 
 def _explained(error: AccessDenied, rule: Rule, action: str) -> AccessDenied:

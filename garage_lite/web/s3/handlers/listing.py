@@ -10,7 +10,14 @@ from collections.abc import Sequence
 from typing import Final
 
 from garage_lite.core.limits import LIST_KEYS_MAX
-from garage_lite.core.store.listing.pages import ListEntry, ListMarker, VersionEntry
+from garage_lite.core.store.listing.pages import (
+    ListEntry,
+    ListMarker,
+    ListPage,
+    VersionEntry,
+    VersionListMarker,
+    VersionPage,
+)
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.documents.listing import decode_token, encode_token, etag_text
 from garage_lite.web.s3.protocol.context import S3Context
@@ -64,14 +71,27 @@ def _owner(request: S3Request) -> str:
     return owner_xml(request.access_key.id, request.access_key.name.value)
 
 
+async def _page(context: S3Context, request: S3Request, mark: ListMarker, limit: int) -> ListPage:
+    if (shown := request.shown_folders) is not None:
+        rest = [each for each in shown if each > mark.key]
+        following = ListMarker(rest[limit - 1], False) if len(rest) > limit else None
+        return ListPage([], rest[:limit], following)
+    return await context.listing.objects(
+        request.bucket.id,
+        prefix=request.name("prefix"),
+        delimiter=request.name("delimiter"),
+        after=mark.key,
+        inclusive=mark.inclusive,
+        limit=limit,
+    )
+
+
 async def list_objects(context: S3Context, request: S3Request) -> HttpResponse:
     """List objects with version 1 of the API, in which a page starts after `marker`."""
     encoded = url_encoded(request)
     prefix, delimiter = request.name("prefix"), request.name("delimiter")
     marker, limit = request.name("marker"), _max_keys(request)
-    page = await context.listing.objects(
-        request.bucket.id, prefix=prefix, delimiter=delimiter, after=marker, limit=limit
-    )
+    page = await _page(context, request, ListMarker(marker, False), limit)
     truncated = page.next is not None and limit > 0
     last_items = [entry.key for entry in page.entries[-1:]] + page.prefixes[-1:]
     next_marker = max(last_items) if truncated else b""
@@ -100,14 +120,7 @@ async def list_objects_v2(context: S3Context, request: S3Request) -> HttpRespons
     start_after, limit = request.name("start-after"), _max_keys(request)
     token = request.query.get("continuation-token")
     mark = decode_token(token) if token else ListMarker(start_after, False)
-    page = await context.listing.objects(
-        request.bucket.id,
-        prefix=prefix,
-        delimiter=delimiter,
-        after=mark.key,
-        inclusive=mark.inclusive,
-        limit=limit,
-    )
+    page = await _page(context, request, mark, limit)
     truncated = page.next is not None and limit > 0
     next_token = encode_token(page.next) if page.next is not None and truncated else None
     owner = _owner(request) if request.query.get("fetch-owner", "").lower() == "true" else ""
@@ -138,14 +151,19 @@ async def list_object_versions(context: S3Context, request: S3Request) -> HttpRe
         raise S3Error(
             "InvalidArgument", "A version-id marker cannot be specified without a key marker."
         )
-    page = await context.listing.versions(
-        request.bucket.id,
-        prefix=prefix,
-        delimiter=delimiter,
-        key_marker=key_marker,
-        version_marker=version_marker,
-        limit=limit,
-    )
+    if request.shown_folders is not None:
+        found = await _page(context, request, ListMarker(key_marker, False), limit)
+        after = VersionListMarker(found.next.key, None) if found.next else None
+        page = VersionPage([], found.prefixes, after)
+    else:
+        page = await context.listing.versions(
+            request.bucket.id,
+            prefix=prefix,
+            delimiter=delimiter,
+            key_marker=key_marker,
+            version_marker=version_marker,
+            limit=limit,
+        )
     following = page.next if limit > 0 else None
     owner = _owner(request)
     markers = ""

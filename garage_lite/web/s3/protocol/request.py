@@ -105,6 +105,7 @@ class S3Request:
         "operation",
         "query",
         "scope",
+        "shown_folders",
         "target",
         "verified",
     )
@@ -124,6 +125,8 @@ class S3Request:
     """Whether the request can only be authorized by looking at the stored object."""
     checked_version: ObjectVersion | None
     """The version on which that decision was based. A read must return this one."""
+    shown_folders: list[bytes] | None
+    """If set, a listing may show only these common prefixes, and no objects."""
     is_ordinary: bool
     """Whether the request has only `ORDINARY_HEADERS`. `normalize` sets it."""
     acl: str | None
@@ -143,7 +146,7 @@ class S3Request:
     ) -> None:
         """`headers` are as received: names may be in any case and may repeat."""
         self.method = method
-        self.form = self.checked_version = self.acl = self.identity = None
+        self.form = self.checked_version = self.acl = self.identity = self.shown_folders = None
         self.by_policy = self.checks_object = False
         self.target = target if target[:1] == "/" else origin_form(target)
         self.headers = join_headers(headers.items())
