@@ -9,6 +9,6 @@ It does no I/O.
     losses        the losses that the owner has yet to accept
     notices       states that raise no alert, such as a node that is still copying
     file_systems  the file systems on which a power cut can lose acknowledged writes
-    backups       the record of a node's backups, and when one is due or overdue
+    backups       the record of a node's backups, and when one is overdue
     remedies      the form of an action, and the actions that change the layout
 """

@@ -1,4 +1,7 @@
-"""A node's record of its backups, and the rules for which one is due or overdue. No I/O.
+"""A node's record of its backups, and the rules for which one is overdue. No I/O.
+
+It lies below the backup service, because the repair of blocks reads it before any service starts,
+and the console and the metrics read it too.
 
 The record is stored in two rows. One has everything. The other has what a release with a single
 backup folder reads, so that such a release still starts after an update is rolled back.
@@ -13,8 +16,7 @@ from typing import Any, Final, NamedTuple
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.records import pack, stored, unpack
-from garage_lite.core.schedule import Schedule
-from garage_lite.core.text.coded import code_of, coded, codes_in, value_of
+from garage_lite.core.text.coded import code_of, coded, codes_in
 from garage_lite.core.text.released import received
 
 TAG: Final = 1
@@ -35,15 +37,10 @@ DESTINATIONS_MAX: Final = 8
 INTERVAL_SECONDS_DEFAULT: Final = 86_400
 INTERVAL_SECONDS_MIN: Final = 60
 INTERVAL_SECONDS_MAX: Final = 366 * 86_400
-RETRY_SECONDS: Final = 3600
-"""Delay after a failed run, unless the interval is shorter."""
 PROGRESS_SECONDS: Final = 3600
 """How often a long run records that it makes progress."""
 GRACE_SECONDS_MIN: Final = 600
 """A backup is overdue half an interval after it was due, but no sooner than this."""
-SAMPLE_SECONDS: Final = 86_400
-"""Interval at which the next part of a backup is read back. After an error, a quarter."""
-SAMPLE_BYTES_MIN: Final = 16 << 20
 AWAY_SECONDS_MAX: Final = 35 * 86_400
 """How long a rotated disk may go without a backup. It allows for a swap once a month."""
 LEFT_OUT_MAX: Final = 64
@@ -70,15 +67,6 @@ IS_TRIAL: Final = coded(
     " off. To make it the real node, stop the original for good, run `garage-lite backup"
     " end-trial`, and restart this one.",
 )
-
-
-REPAIRING: Final = "backup.repairing"
-"""The code of the problem of a run that lacks blocks which a repair may yet bring back."""
-
-
-def problem_codes(message: str) -> set[str]:
-    """Return the codes of the problems that the message of an incomplete run names."""
-    return set(value_of(message, "problems").split())
 
 
 @stored("left_out")
@@ -147,29 +135,6 @@ class CheckPass(NamedTuple):
     """The end of the last whole pass."""
     step: int = 0
     """Grows with each change, and so tells the later of two saved states without a clock."""
-
-
-def pass_days(address: str) -> int:
-    """Return the number of daily checks that read a whole backup.
-
-    With 2 TB, each reads 22 GB from a disk, or 5.5 GB from a friend, which takes 73 minutes at
-    10 Mbps. Providers charge for downloads, so an S3 server gets the longest time: 82 GB a month.
-    """
-    if address.startswith("/"):
-        return 90
-    return 365 if address.startswith(FRIEND_PREFIX) else 730
-
-
-def check_share(address: str, total: int, last_ms: int | None, now_ms: int) -> int:
-    """Return how many of a backup's bytes to read now, if the last check ended at `last_ms`.
-
-    It follows the time between the checks, so a repeated one costs little. At most one missed day
-    is made up for, which also bounds the effect of a wrong clock.
-    """
-    day_ms = 1000 * SAMPLE_SECONDS
-    passed_ms = day_ms if last_ms is None or now_ms <= last_ms else now_ms - last_ms
-    share = -(-total * min(passed_ms, 2 * day_ms) // (day_ms * pass_days(address)))
-    return max(share, SAMPLE_BYTES_MIN)
 
 
 class Progress(NamedTuple):
@@ -333,25 +298,6 @@ class BackupSchedule(NamedTuple):
             "incomplete_runs": count * (code_of(failure.message) == INCOMPLETE),
         }
 
-    def is_due(self, now_ms: int, *, has_loss: bool = True) -> bool:
-        """Return whether to start a run. Recorded times in the future do not delay it.
-
-        An incomplete run mostly has a lasting cause, so its retries soon end. That does not hold
-        once the node no longer has the unaccepted loss or the repair that the run has named.
-        """
-        if self.is_away:
-            return False
-        failure, pause_s = self.failure, RETRY_SECONDS
-        names_loss = failure is not None and "backup.own_loss" in problem_codes(failure.message)
-        if self.is_incomplete and (has_loss or not names_loss):
-            pause_s *= 6 ** min(max(self.incomplete_runs - 1, 0), 6)
-        if failure is not None and REPAIRING in problem_codes(failure.message) and not has_loss:
-            pause_s = INTERVAL_SECONDS_MIN
-        last_ms = failure.at_ms if failure else self.good_ms
-        rule = Schedule(self.interval_s, pause_s, pause_s)
-        failures = int(failure is not None)
-        return last_ms is None or rule.due_ms(now_ms, last_ms, last_ms, failures) == now_ms
-
     def is_progressing(self, now_ms: int) -> bool:
         if self.progressed_ms is None or self.paused_ms is not None:
             return False
@@ -382,27 +328,6 @@ class BackupSchedule(NamedTuple):
     def is_away_too_long(self, now_ms: int) -> bool:
         allowed_ms = max(1000 * AWAY_SECONDS_MAX, 2 * self._allowed_ms)
         return self.is_rotated and now_ms > self.oldest_disk_ms + allowed_ms
-
-    @property
-    def is_checked(self) -> bool:
-        """Whether it gets the daily check. A node whose backups stay incomplete needs it too."""
-        if self.failure is not None:
-            return self.is_incomplete
-        return self.good_ms is not None
-
-    def is_sample_due(self, now_ms: int) -> bool:
-        """A server is first checked at once, to show that it returns what it has accepted."""
-        if not self.is_checked or self.is_away:
-            return False
-        if self.is_check_requested:
-            return True
-        if self.verification is None and self.check is None and not self.is_folder:
-            return True
-        ended_ms = self.check and self.check.ended_ms
-        at_ms, error, _ = self.verification or (ended_ms or self.since_ms, None, True)
-        is_settled = error is None or self.has_only_older_damage
-        rule = Schedule(SAMPLE_SECONDS if is_settled else SAMPLE_SECONDS // 4)
-        return rule.due_ms(now_ms, at_ms, at_ms) == now_ms
 
 
 def _with_code(result: Any, codes: Mapping[str, object]) -> Any:

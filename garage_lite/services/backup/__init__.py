@@ -7,6 +7,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     host           locks, mount points and file ownership
     passphrase     generates passphrases, and reads them as people type them
     secret_file    the passphrases and credentials of the scheduled destinations
+    due            decides when a run or a check is due
     time_left      estimates how long a job still takes
     read_progress  the progress of reads that are on their way
     repository/    the files of a backup, in any destination

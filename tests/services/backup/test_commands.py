@@ -92,7 +92,7 @@ def test_a_node_imports_no_backup_engine_until_it_is_used():
     assert loaded <= {
         *("host", "location", "operations", "passphrase", "secret_file", "service", "snapshot"),
         *("file_operations", "space_operations", "conditions"),
-        *("caches", "destinations", "dispatcher", "priorities", "retention"),
+        *("caches", "destinations", "dispatcher", "due", "priorities", "retention"),
         *("api", "schedule", "sources"),  # their packages
         *("errors", "repository", "backend"),  # the error classes
     }

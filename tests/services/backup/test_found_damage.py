@@ -12,9 +12,11 @@ from garage_lite.core.health.backups import BackupRecord, BackupSchedule, Damage
 from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import new_events, still_open
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
+from garage_lite.services.backup import due
 from garage_lite.services.backup.api.conditions import HISTORY_DAMAGED
 from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.api.remote import SourceServer
+from garage_lite.services.backup.due import is_sample_due
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.blobs import Blobs
 from tests.core.health.services import observing
@@ -77,7 +79,7 @@ async def test_lost_history_is_alerted_once_and_shown_while_it_lasts(finder, end
             found = await settled(service)
             assert {each.made_ms for each in found.damaged} == old and found.failure is None
             assert alerts(service, events) == [HISTORY_DAMAGED]
-            assert not found.is_sample_due(host.clock.now_ms() + 1000 * DAY // 2)
+            assert not is_sample_due(found, host.clock.now_ms() + 1000 * DAY // 2)
             await run_all(service)
         assert BackupRecord.load(node.node.state.get) == service.record
         listed = (await service.generations(FOLDER))["generations"]
@@ -96,8 +98,8 @@ async def test_lost_history_is_alerted_once_and_shown_while_it_lasts(finder, end
 @pytest.mark.parametrize("fault", ["flipped", "missing", "transient"])
 @simulated
 async def test_what_a_file_restore_cannot_read_is_alerted_and_repaired(fault, monkeypatch):
-    monkeypatch.setattr(backups, "SAMPLE_BYTES_MIN", 0)
-    monkeypatch.setattr(backups, "pass_days", lambda address: 10**9)
+    monkeypatch.setattr(due, "SAMPLE_BYTES_MIN", 0)
+    monkeypatch.setattr(due, "pass_days", lambda address: 10**9)
     host, read, failures = SimHost(), Blobs._read, [b""]
 
     async def fail_once(self, kind, *place):

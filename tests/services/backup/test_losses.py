@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from garage_lite.console_files import SETUP_NAME
-from garage_lite.core.health import backups
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.model.rowkeys import Table, after_prefix, block_refs_prefix, in_bucket
 from garage_lite.core.tasks import in_background
+from garage_lite.services.backup import due
 from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.history import UNREADABLE_ADVICE
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -293,7 +293,7 @@ async def test_a_lost_node_key_is_named_and_comes_back_from_the_backup():
 @pytest.mark.tier("slow")
 @simulated
 async def test_incomplete_runs_are_soon_not_retried_until_the_loss_is_accepted(monkeypatch):
-    monkeypatch.setattr(backups, "RETRY_SECONDS", 60)
+    monkeypatch.setattr(due, "RETRY_SECONDS", 60)
     host = await backed_up()
     await lose_an_object(host)
     async with host.running() as node, in_background(node.service.run_schedule()):

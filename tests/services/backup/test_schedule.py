@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.health import backups
 from garage_lite.core.health.backups import PassphraseRequired, ScheduleOptions
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import code_of
+from garage_lite.services.backup import due
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.retention import Retention
 from tests.services.backup.round_trip import simulated
@@ -71,7 +71,7 @@ async def test_a_slow_run_delays_no_other_and_then_finishes():
 
 @simulated
 async def test_a_sample_alerts_missing_data_and_a_lost_generation_only_once(monkeypatch):
-    monkeypatch.setattr(backups, "SAMPLE_SECONDS", 8 * MINUTE)
+    monkeypatch.setattr(due, "SAMPLE_SECONDS", 8 * MINUTE)
     host, box = SimHost(), Box()
     async with serving(host, box) as (node, service):
         await node.put(a=content(1))

@@ -6,11 +6,11 @@ from collections import Counter
 
 import pytest
 
-from garage_lite.core.health import backups
 from garage_lite.core.health.backups import INCOMPLETE, FailedRun, ScheduleOptions
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import with_code
+from garage_lite.services.backup import due
 from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.repository import keys, pack
@@ -33,7 +33,7 @@ def small_packs(monkeypatch):
     monkeypatch.setattr(keys, "KDF_KIB", 8)
     monkeypatch.setattr(pack, "_SMALLEST_STEP", 1 << 16)
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
-    monkeypatch.setattr(backups, "SAMPLE_BYTES_MIN", 1)
+    monkeypatch.setattr(due, "SAMPLE_BYTES_MIN", 1)
 
 
 class Box(Memory):
@@ -149,7 +149,7 @@ async def test_an_empty_note_starts_a_verification_after_the_run_and_not_before(
 @pytest.mark.parametrize("trouble", ["clock", "incomplete"])
 @simulated
 async def test_the_daily_check_goes_on(trouble, monkeypatch):
-    for module in (backups, runner):
+    for module in (due, runner):
         monkeypatch.setattr(module, "SAMPLE_SECONDS", 60)
     async with serving(SimHost(), Box()) as node:
         first = (await first_backup(node)).check
@@ -167,8 +167,8 @@ async def test_the_daily_check_goes_on(trouble, monkeypatch):
 
 @simulated
 async def test_a_whole_pass_without_an_error_ends_a_disks_failing_state(monkeypatch):
-    monkeypatch.setattr(backups, "SAMPLE_SECONDS", 30)
-    monkeypatch.setattr(backups, "pass_days", lambda address: 2)
+    monkeypatch.setattr(due, "SAMPLE_SECONDS", 30)
+    monkeypatch.setattr(due, "pass_days", lambda address: 2)
     host = SimHost()
     async with serving(host) as node:
         await first_backup(node, FOLDER)

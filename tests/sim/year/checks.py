@@ -4,7 +4,9 @@ import contextlib
 import datetime
 from collections import Counter
 
-from garage_lite.core.health.backups import pass_days
+from garage_lite.services.backup.due import (
+    pass_days,
+)
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import describe
 from garage_lite.services.backup.repository.pack import Kind

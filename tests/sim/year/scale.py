@@ -7,7 +7,6 @@ import importlib
 import pkgutil
 
 from garage_lite.core import limits
-from garage_lite.core.health import backups
 from garage_lite.services import backup, friends
 from garage_lite.services.backup.repository import pack, root
 
@@ -41,7 +40,7 @@ def scale_down(monkeypatch):
         importlib.import_module(each.name)
         for package in (backup, friends)
         for each in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
-    ] + [backups]
+    ]
 
     def change(name, changed):
         having = [each for each in modules if hasattr(each, name)]

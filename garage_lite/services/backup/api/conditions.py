@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final
 
-from garage_lite.core.health.backups import INCOMPLETE, REPAIRING, problem_codes
+from garage_lite.core.health.backups import INCOMPLETE
 from garage_lite.core.health.conditions import has_only_errors
 from garage_lite.core.health.kinds import (
     TURNED_OFF,
@@ -19,6 +19,10 @@ from garage_lite.core.health.kinds import (
 from garage_lite.core.health.remedies import RemedyAction, Situation
 from garage_lite.core.text.coded import code_of
 from garage_lite.services.backup.api.operations import BACKUPS
+from garage_lite.services.backup.due import (
+    REPAIRING,
+    problem_codes,
+)
 from garage_lite.services.backup.service import BackupObservation
 from garage_lite.web.admin.protocol.context import AdminContext
 

@@ -12,11 +12,13 @@ from garage_lite.core.health.backups import (
     Progress,
     ScheduleOptions,
     Verification,
-    pass_days,
 )
 from garage_lite.core.text.coded import code_of
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.api.space_operations import named_buckets, space_json
+from garage_lite.services.backup.due import (
+    pass_days,
+)
 from garage_lite.services.backup.repository.retention import retention_json
 from garage_lite.services.backup.schedule.priorities import Kind
 from garage_lite.services.backup.service import BackupService

@@ -85,6 +85,7 @@ from garage_lite.core.table.write_batch import WriteBatch
 from garage_lite.core.workers.lifecycle import STATE_AFTER_RESTORE
 from garage_lite.node import METALOG
 from garage_lite.services.backup.contents import LOCAL_TABLES
+from garage_lite.services.backup.due import is_run_due
 from garage_lite.services.backup.generations import need_generations
 from garage_lite.services.backup.history import RESTORED_STATE, ancestry_of, restored_state
 from garage_lite.services.backup.host import Host
@@ -475,7 +476,7 @@ async def prepare_to_continue(
         good = GoodBackup(summary.made_ms, address, summary.objects, generation.size, left_out)
         # A run that was due then stays due, so that the node soon tries the destination.
         old = record.find(address)
-        is_due = old is not None and (old.is_unfinished or old.is_due(summary.made_ms))
+        is_due = old is not None and (old.is_unfinished or is_run_due(old, summary.made_ms))
         record = record.succeeded(good).changed(address, is_unfinished=is_due)
         await state.set_together(record.rows())
 

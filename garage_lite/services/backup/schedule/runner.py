@@ -17,7 +17,6 @@ from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import (
     PROGRESS_SECONDS,
-    SAMPLE_SECONDS,
     BackupRecord,
     BackupSchedule,
     FailedRun,
@@ -27,6 +26,7 @@ from garage_lite.core.health.losses import LossKind
 from garage_lite.core.text.coded import shortened
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
+from garage_lite.services.backup.due import SAMPLE_SECONDS, is_checked, is_run_due, is_sample_due
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.backend import DestinationFull, DestinationUnreachable
@@ -182,8 +182,8 @@ class Runner:
         if now_ms is None:
             is_late = self._now_s() - self._checked_s >= SAMPLE_SECONDS
             is_requested = schedule.is_check_requested and not schedule.is_away
-            return schedule.is_checked and (is_late or is_requested)
-        return schedule.is_sample_due(now_ms)
+            return is_checked(schedule) and (is_late or is_requested)
+        return is_sample_due(schedule, now_ms)
 
     async def _verify(self) -> None:
         """Request a verification, which a run needs after damage in unknown files."""
@@ -198,7 +198,9 @@ class Runner:
         is_retry = schedule.is_unfinished and self._now_s() >= self._retry_s
         has_loss = any(each.kind is not LossKind.REPAIRED for each in self._known.node.losses.open)
         has_loss |= self._known.node.workers.is_any_repairing()
-        is_due = now_ms is not None and (is_retry or schedule.is_due(now_ms, has_loss=has_loss))
+        is_due = now_ms is not None and (
+            is_retry or is_run_due(schedule, now_ms, has_loss=has_loss)
+        )
         return is_new_policy or is_due
 
     # --- the active job
@@ -313,7 +315,7 @@ class Runner:
         if error is not None and not is_away:
             new = FailedRun(known.host.clock.now_ms(), shortened(error, MESSAGE_CHARS_MAX))
             # The early retries of an outage write nothing, so that the node's disk can sleep.
-            is_early = not (Kind.RUN in self._requested or schedule.is_due(new.at_ms))
+            is_early = not (Kind.RUN in self._requested or is_run_due(schedule, new.at_ms))
             is_same = failure is not None and failure.message == new.message
             if schedule.is_incomplete or not (is_early and is_same):
                 log.error("The backup into %s failed: %s", self.address, error)

@@ -28,7 +28,6 @@ from garage_lite.core.health.backups import (
     PassphraseRequired,
     Progress,
     ScheduleOptions,
-    check_share,
 )
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.text.coded import with_code
@@ -38,6 +37,9 @@ from garage_lite.services.backup.check.repair import VerifyLater
 from garage_lite.services.backup.check.verify import verify
 from garage_lite.services.backup.check.walk import Resumable
 from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.due import (
+    check_share,
+)
 from garage_lite.services.backup.errors import needs_force
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.host import Host

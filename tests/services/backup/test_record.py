@@ -16,8 +16,6 @@ from garage_lite.core.health.backups import (
     FailedRun,
     GoodBackup,
     Verification,
-    check_share,
-    pass_days,
 )
 from garage_lite.core.health.conditions import conditions
 from garage_lite.core.health.events import (
@@ -33,6 +31,12 @@ from garage_lite.core.text.coded import with_code
 from garage_lite.core.text.released import received
 from garage_lite.services.backup.api.conditions import BACKUP_FAILED
 from garage_lite.services.backup.api.operations import BACKUPS
+from garage_lite.services.backup.due import (
+    check_share,
+    is_run_due,
+    is_sample_due,
+    pass_days,
+)
 from garage_lite.services.backup.service import BackupObservation
 from garage_lite.web.admin.handlers.event_messages import sentence_of
 from tests.core.health.services import observing, returning
@@ -44,15 +48,15 @@ BOTH = BackupRecord().scheduled(FRIEND, 3600, 5).scheduled("/usb", 86_400, 0)
 
 
 def test_a_daily_backup_is_due_after_a_day_and_overdue_half_a_day_later():
-    assert DAILY.schedule.is_due(0)
+    assert is_run_due(DAILY.schedule, 0)
     schedule = DAILY.succeeded(GoodBackup(HOUR_MS, "/usb", 1, 1)).schedule
-    assert [schedule.is_due(hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
+    assert [is_run_due(schedule, hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
     assert [schedule.is_overdue(hours * HOUR_MS) for hours in (37, 38)] == [False, True]
 
 
 def test_only_the_scheduled_folder_counts_for_the_schedule():
     record = DAILY.failed("/usb", FailedRun(0, "unplugged"))
-    assert not record.schedule.is_due(HOUR_MS - 1) and record.schedule.is_due(HOUR_MS)
+    assert not is_run_due(record.schedule, HOUR_MS - 1) and is_run_due(record.schedule, HOUR_MS)
     record = record.succeeded(GoodBackup(40 * HOUR_MS, "/other", 1, 1))
     assert record.schedule.failure is not None and record.schedule.is_overdue(40 * HOUR_MS)
     assert DAILY.failed("/other", FailedRun(0, "full")) == DAILY
@@ -60,10 +64,10 @@ def test_only_the_scheduled_folder_counts_for_the_schedule():
 
 def test_a_backup_is_sampled_daily_also_if_the_clock_went_back():
     record = BOTH.succeeded(GoodBackup(0, FRIEND, 1, 1)).succeeded(GoodBackup(0, "/usb", 1, 1))
-    assert [each.is_sample_due(0) for each in record.destinations] == [True, False]
-    assert record.find("/usb").is_sample_due(25 * HOUR_MS)
+    assert [is_sample_due(each, 0) for each in record.destinations] == [True, False]
+    assert is_sample_due(record.find("/usb"), 25 * HOUR_MS)
     sampled = record.changed(FRIEND, verification=Verification(HOUR_MS, None, True)).find(FRIEND)
-    assert [sampled.is_sample_due(hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
+    assert [is_sample_due(sampled, hours * HOUR_MS) for hours in (0, 24, 25)] == [True, False, True]
 
 
 def test_only_a_single_folder_is_replaced_without_being_asked():
@@ -161,7 +165,7 @@ def test_incomplete_runs_are_soon_repeated_only_at_the_interval(lost_blocks, una
     def hours_of_runs(message, **options):
         record, hours = BackupRecord().scheduled("/usb", 86_400, 0), []
         for hour in range(60):
-            if record.schedule.is_due(hour * 3_600_000, **options):
+            if is_run_due(record.schedule, hour * 3_600_000, **options):
                 record = record.failed("/usb", FailedRun(hour * 3_600_000, received(message)))
                 record = BackupRecord.load(record.rows().get)
                 hours.append(hour)
@@ -183,5 +187,5 @@ def test_damage_of_older_generations_is_known_after_a_restart(error):
 
 def test_a_backup_that_is_dated_in_the_future_is_overdue_unless_the_next_one_can_run():
     record = DAILY.succeeded(GoodBackup(80_000 * HOUR_MS, "/usb", 1, 1))
-    assert record.schedule.is_due(0) and not record.schedule.is_overdue(0)
+    assert is_run_due(record.schedule, 0) and not record.schedule.is_overdue(0)
     assert record.failed("/usb", FailedRun(0, "unplugged")).schedule.is_overdue(0)
