@@ -35,6 +35,7 @@ class Signer:
     region: str
     now: datetime.datetime | None = None
     """The time of its requests, if that is not the present."""
+    service: str = "s3"
 
     def sign(
         self,
@@ -56,7 +57,7 @@ class Signer:
         names = ";".join(sorted(headers))
         lines = "".join(f"{name}:{headers[name]}\n" for name in sorted(headers))
         request = "\n".join([method, path, query, lines, names, payload])
-        scope = f"{day}/{self.region}/s3/aws4_request"
+        scope = f"{day}/{self.region}/{self.service}/aws4_request"
         digest = hashlib.sha256(request.encode()).hexdigest()
         signature = hmac.new(
             self.signing_key(day),
@@ -71,7 +72,7 @@ class Signer:
 
     def signing_key(self, day: str) -> bytes:
         key = f"AWS4{self.secret_key}".encode()
-        for word in (day, self.region, "s3", "aws4_request"):
+        for word in (day, self.region, self.service, "aws4_request"):
             key = hmac.new(key, word.encode(), hashlib.sha256).digest()
         return key
 
