@@ -35,7 +35,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.web.s3.auth.actions import ACTIONS, RULES
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.own_folders import toward_own
-from garage_lite.web.s3.protocol.errors import as_s3_error
+from garage_lite.web.s3.protocol.errors import S3Error, as_s3_error
 from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
 
@@ -180,6 +180,9 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
         request.shown_folders = toward_own(request, _authority(facts), action, prefix)
         if not request.shown_folders:
             raise error
+    elif name == "GetObjectAcl" and request.access_key.is_device and may_list_key(facts):
+        # An ACL names other keys. s3cmd asks for it before a copy, and goes on only after a 501.
+        raise S3Error("NotImplemented", "ACLs are not available with a device's key.")
     elif name != "HeadBucket" or not _may_head_by_preset(facts):
         raise error
 

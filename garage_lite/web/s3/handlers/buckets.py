@@ -134,8 +134,10 @@ async def create_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     try:
         new = await _create(context, request, object_lock)
     except BucketAlreadyOwned:
+        # git-annex creates any bucket that it can't list, as with a device's key.
+        is_idempotent = region == _IDEMPOTENT_CREATE_REGION or request.access_key.is_device
         # A success would claim that the existing bucket has the lock.
-        if region != _IDEMPOTENT_CREATE_REGION or object_lock:
+        if not is_idempotent or object_lock:
             raise
     else:
         if acl in _ACLS_WITHOUT_EFFECT or (acl in _LISTING_ACLS and "acl" not in settings):

@@ -127,9 +127,22 @@ async def test_the_names_on_the_way_are_missing_whatever_is_stored_there(m, call
 
 @pytest.mark.parametrize("caller", GIVEN)
 async def test_creating_the_bucket_again_says_that_it_can_be_used(m, caller):
-    """rclone sends this before it uploads a single file, and stops at BucketAlreadyExists."""
-    answer = await m.call("PUT", f"/{BUCKET}", key=m.callers[caller])
-    assert answer.code == "BucketAlreadyOwnedByYou"
+    """rclone stops at BucketAlreadyExists, and git-annex at any error. Nothing changes."""
+    key, before = m.callers[caller], m.names.resolve(BUCKET)
+    answer = await m.call("PUT", f"/{BUCKET}", key=key, headers={"x-amz-acl": "public-read"})
+    if caller in ("member", "preset"):
+        assert answer.code == "BucketAlreadyOwnedByYou"
+    else:
+        assert answer.status == 200
+    assert await m.status(key, "PUT", f"/{BUCKET}", x_amz_bucket_object_lock_enabled="true") == 409
+    assert await m.status(key, "PUT", "/another") == 403
+    assert m.names.resolve(BUCKET) == before
+
+
+async def test_a_device_is_told_that_it_has_no_acls(m):
+    """s3cmd copies and moves after a 501, and stops at a 403."""
+    for caller, status in (("device", 501), ("members-device", 501), ("key-policy", 403)):
+        assert await m.status(m.callers[caller], "GET", f"/{BUCKET}/{OWN}a", "acl=") == status
 
 
 @pytest.mark.parametrize("caller", HAND_WRITTEN)
