@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -14,6 +13,7 @@ import yaml
 from tests.clients.browser import WebNode, in_chromium, web_site
 from tests.clients.conftest import Run, Site, boto_client, content
 from tests.clients.pages import ours, shown
+from tests.clients.servers import follow_page, snippet
 from tests.support.host_network import stable_addresses
 from tests.support.requirements import require_programs, unavailable
 
@@ -53,17 +53,6 @@ def page_bucket(s3: Any, node: WebNode) -> str:
     return "page"
 
 
-@pytest.mark.parametrize("page", ["synapse", "peertube", "mastodon", "nextcloud"])
-def test_what_a_page_begins_with(node: WebNode, page: str) -> None:
-    commands = [shlex.split(line) for line in shown(page, "sh").splitlines()]
-    for program, *words in commands:
-        assert program == "garage-lite"
-        node.cli(*words)
-    name = commands[0][-1]
-    told = node.cli("bucket", "info", name)
-    assert ("RW" in told, commands[1][-1] in told) == (True, True)
-
-
 def need_sdk() -> None:
     require_programs("node")
     if not (NODE / "node_modules").exists():
@@ -71,28 +60,23 @@ def need_sdk() -> None:
 
 
 @pytest.fixture
-def video(
-    run: Run, site: Site, node: WebNode, bucket: str, page_bucket: str, tmp_path: Path
-) -> bytes:
+def video(run: Run, node: WebNode, tmp_path: Path) -> bytes:
     """Configure PeerTube's storage as the manual says, upload a video, and return its content."""
     need_sdk()
-    require_programs("aws")
-    names = {"peertube-videos": bucket}
-    storage = yaml.safe_load(ours(shown("peertube", "yaml"), site, names))["object_storage"]
+    bucket = "peertube-videos"
+    settings = snippet("peertube", follow_page(node, "peertube"), bucket, node.origin(bucket))
+    storage = yaml.safe_load(settings)["object_storage"]
     (tmp_path / "config.json").write_text(json.dumps(storage))
     made = content(12 * 2**20 + 5)
     (tmp_path / "video").write_bytes(made)
-    node.cli("bucket", "object-acls", bucket, "--enable")
     run("node", NODE / "peertube.mjs", tmp_path / "config.json", tmp_path / "video")
-    node.show(bucket)
-    origin = {"https://peertube.example.org": node.origin(page_bucket)}
-    run("sh", "-ec", ours(shown("peertube", "sh", 1), site, names | origin))
     return made
 
 
 @pytest.fixture
 def uploads(run: Run, s3: Any, site: Site, node: WebNode, page_bucket: str) -> str:
     """Create an upload bucket. Set CORS rules on it and on the page's bucket (for the report)."""
+    require_programs("aws")
     origin = {"https://app.example.org": node.origin(page_bucket)}
     s3.create_bucket(Bucket="uploads")
     for target in ("uploads", page_bucket):
@@ -113,7 +97,6 @@ def closed(s3: Any, node: WebNode) -> str:
 def test_a_page_plays_and_uploads_across_origins(
     s3: Any,
     node: WebNode,
-    bucket: str,
     video: bytes,
     page_bucket: str,
     uploads: str,
@@ -124,7 +107,7 @@ def test_a_page_plays_and_uploads_across_origins(
     upload = s3.create_multipart_upload(Bucket=uploads, Key="big")
     place = {"Bucket": uploads, "Key": "big", "UploadId": upload["UploadId"]}
     given = asked_of_the_page(s3, node, stored, place, page_bucket, closed) | {
-        "video": f"{node.origin(bucket)}/videos/video.mp4"
+        "video": f"{node.endpoint}/peertube-videos/videos/video.mp4"
     }
     home = tmp_path / "chromium"
     with stable_addresses():

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.clients.browser import WebNode
 from tests.clients.conftest import Run, Site, content
-from tests.clients.pages import ours, shown
+from tests.clients.servers import follow_page, snippet
 from tests.support.requirements import require_programs
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
@@ -15,11 +16,20 @@ pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 SCRIPT = Path(__file__).parent / "scripts" / "mastodon.rb"
 
 
-def test_mastodon(run: Run, site: Site, s3, bucket: str, tmp_path: Path) -> None:
+@pytest.fixture(name="node")
+def web_node(tmp_path_factory: pytest.TempPathFactory):
+    with WebNode(tmp_path_factory.mktemp("node")).running() as node:
+        yield node
+
+
+@pytest.fixture
+def site(node) -> Site:
+    return follow_page(node, "mastodon")
+
+
+def test_mastodon(run: Run, node, site: Site, tmp_path: Path) -> None:
     require_programs("ruby")
-    acls_on = {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}
-    s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls=acls_on)
     media = tmp_path / "media"
     media.write_bytes(content(11 * 2**20 + 3))
-    lines = ours(shown("mastodon", "ini"), site, {"mastodon-media": bucket}).splitlines()
+    lines = snippet("mastodon", site, "mastodon-media", node.origin("mastodon-media")).splitlines()
     run("ruby", SCRIPT, media, **dict(line.split("=", 1) for line in lines))

@@ -3,14 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
-import http.client
-import json
 import sqlite3
 import subprocess
 import time
-import urllib.request
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -19,9 +14,8 @@ import pytest
 from tests.clients.conftest import Run, Site, content, files_of
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application, need_fuse
-from tests.support.process import client_environment, free_ports
+from tests.support.process import client_environment
 from tests.support.requirements import require_programs
-from tests.support.waiting import until
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -141,85 +135,3 @@ def test_pyarrow(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> 
     script.write_text(ours(text, site, {'"lake': f'"{bucket}'}))
     assert run(application("python"), script) == "2\n"
     assert keys_of(s3, bucket) == []
-
-
-# --- container image registry
-
-
-def responds(url):
-    try:
-        urllib.request.urlopen(url, timeout=5).close()
-    except (OSError, http.client.HTTPException):
-        return False
-    return True
-
-
-@pytest.fixture
-def registry(site: Site, bucket: str, tmp_path: Path) -> Iterator[str]:
-    require_programs("docker-registry")
-    (port,) = free_ports(1)
-    config = tmp_path / "registry.yml"
-    places = {"127.0.0.1:5000": f"127.0.0.1:{port}", "bucket: images": f"bucket: {bucket}"}
-    config.write_text(ours(shown("docker-registry", "yaml"), site, places))
-    environment = client_environment(tmp_path, site.endpoint, site.key)
-    with (tmp_path / "log").open("wb") as log:
-        process = subprocess.Popen(
-            ["docker-registry", "serve", config], env=environment, stdout=log, stderr=log
-        )
-    url = f"http://127.0.0.1:{port}/v2/"
-    try:
-        until(lambda: responds(url), process=process, log=(tmp_path / "log").read_text)
-        yield url
-    finally:
-        process.terminate()
-        process.wait(10)
-
-
-def ask(method: str, url: str, body: bytes | None = None, kind: str = "*/*") -> tuple[Any, bytes]:
-    headers = {"Content-Type": kind, "Accept": kind}
-    request = urllib.request.Request(url, body, headers, method=method)
-    with urllib.request.urlopen(request, timeout=60) as answer:
-        return answer.headers, answer.read()
-
-
-def digest_of(body: bytes) -> str:
-    return f"sha256:{hashlib.sha256(body).hexdigest()}"
-
-
-def push(registry: str, body: bytes) -> str:
-    """Upload a layer in several requests, as docker does, and return its digest."""
-    place = ask("POST", f"{registry}a/image/blobs/uploads/", b"")[0]["Location"]
-    place = ask("PATCH", place, body, "application/octet-stream")[0]["Location"]
-    ask("PUT", f"{place}&digest={digest_of(body)}", b"")
-    return digest_of(body)
-
-
-def test_docker_registry(registry: str, s3: Any, bucket: str) -> None:
-    layers = [content(size, size) for size in (1000, 40 * MIB)]
-    kind = "application/vnd.docker.distribution.manifest.v2+json"
-    described = [
-        {
-            "mediaType": "application/vnd.docker.image.rootfs.diff.tar.gzip",
-            "size": len(layer),
-            "digest": push(registry, layer),
-        }
-        for layer in layers
-    ]
-    config = b"{}"
-    about = {"mediaType": "application/vnd.docker.container.image.v1+json", "size": len(config)}
-    manifest = json.dumps(
-        {
-            "schemaVersion": 2,
-            "mediaType": kind,
-            "config": {**about, "digest": push(registry, config)},
-            "layers": described,
-        }
-    ).encode()
-    ask("PUT", f"{registry}a/image/manifests/latest", manifest, kind)
-    assert json.loads(ask("GET", f"{registry}a/image/tags/list")[1])["tags"] == ["latest"]
-    assert json.loads(ask("GET", f"{registry}_catalog")[1])["repositories"] == ["a/image"]
-    assert ask("GET", f"{registry}a/image/manifests/latest", kind=kind)[1] == manifest
-    for layer in layers:
-        assert ask("GET", f"{registry}a/image/blobs/{digest_of(layer)}")[1] == layer
-    ask("DELETE", f"{registry}a/image/manifests/{digest_of(manifest)}")
-    assert any(key.endswith("/data") for key in keys_of(s3, bucket))

@@ -12,7 +12,11 @@ import pytest
 from tests.clients.conftest import Site, content
 from tests.clients.pages import PAGES, ours, shown
 from tests.clients.raw import Got, Raw
+from tests.clients.servers import follow_page
+from tests.support.node_fixtures import running_node
 from tests.support.process import Key
+
+__all__ = ["running_node"]
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
@@ -50,6 +54,13 @@ def cyberduck(site: Site) -> Raw:
     key = Key(values["Access Key ID"], values["Secret Access Key"])
     endpoint = f"http://{values['Server']}:{values['Port']}"
     return Raw(Site(endpoint, key, settings["s3.location"]))
+
+
+@pytest.mark.tier("applications")
+def test_the_key_of_nextclouds_page_is_enough(node) -> None:
+    client = Raw(follow_page(node, "nextcloud"))
+    test_nextcloud_stores_reads_and_copies(client, "nextcloud")
+    test_nextcloud_sends_and_copies_in_parts(client, "nextcloud")
 
 
 def field(got: Got, name: str) -> str:

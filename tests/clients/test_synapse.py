@@ -9,20 +9,26 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.clients.conftest import Run, Site, content
+from tests.clients.conftest import Run, Site, boto_client, content
 from tests.clients.pages import ours, shown
 from tests.clients.programs import application
+from tests.clients.servers import follow_page, snippet
+from tests.support.node_fixtures import running_node
 from tests.support.process import free_ports
 from tests.support.waiting import until
+
+__all__ = ["running_node"]
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
 
+BUCKET = "synapse-media"
 HOMESERVER = """\
 server_name: localhost
 pid_file: {directory}/pid
@@ -100,10 +106,21 @@ class Homeserver:
 
 
 @pytest.fixture
-def homeserver(site: Site, bucket: str, tmp_path: Path) -> Iterator[Homeserver]:
+def site(node) -> Site:
+    return follow_page(node, "synapse")
+
+
+@pytest.fixture
+def s3(site: Site) -> Iterator[Any]:
+    with closing(boto_client(site)) as client:
+        yield client
+
+
+@pytest.fixture
+def homeserver(site: Site, tmp_path: Path) -> Iterator[Homeserver]:
     directory = tmp_path / "synapse"
     directory.mkdir()
-    made = Homeserver(directory, ours(shown("synapse", "yaml"), site, {"synapse-media": bucket}))
+    made = Homeserver(directory, snippet("synapse", site, BUCKET))
     try:
         made.register()
         yield made
@@ -112,14 +129,14 @@ def homeserver(site: Site, bucket: str, tmp_path: Path) -> Iterator[Homeserver]:
 
 
 def test_media_go_into_the_bucket_and_come_back(
-    homeserver: Homeserver, run: Run, site: Site, s3: Any, bucket: str
+    homeserver: Homeserver, run: Run, site: Site, s3: Any
 ) -> None:
     """This includes media that the upload script uploads or removes from the local disk."""
     bodies = [content(size, size) for size in (1, 40_000, 9 * 2**20)]
     media = {homeserver.upload(body): body for body in bodies}
     stored = {
-        hashlib.sha256(s3.get_object(Bucket=bucket, Key=entry["Key"])["Body"].read()).digest()
-        for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]
+        hashlib.sha256(s3.get_object(Bucket=BUCKET, Key=entry["Key"])["Body"].read()).digest()
+        for entry in s3.list_objects_v2(Bucket=BUCKET)["Contents"]
     }
     assert stored == {hashlib.sha256(body).digest() for body in bodies}
 
@@ -130,7 +147,6 @@ def test_media_go_into_the_bucket_and_come_back(
         shown("synapse", "sh", 1),
         site,
         {
-            "synapse-media": bucket,
             "/var/lib/synapse/media": str(homeserver.media),
             "/etc/synapse/homeserver.yaml": str(homeserver.config),
             "media 1h ": "media 0s ",
@@ -153,10 +169,10 @@ def test_media_go_into_the_bucket_and_come_back(
     name = homeserver.upload(lost)
     (entry,) = [
         entry
-        for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]
+        for entry in s3.list_objects_v2(Bucket=BUCKET)["Contents"]
         if entry["Size"] == len(lost)
     ]
-    s3.delete_object(Bucket=bucket, Key=entry["Key"])
+    s3.delete_object(Bucket=BUCKET, Key=entry["Key"])
     time.sleep(0.1)
     told = run("sh", "-ec", script)
     assert "Uploaded 1 files" in told

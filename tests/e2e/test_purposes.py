@@ -52,13 +52,26 @@ def test_a_deleted_file_is_kept_for_30_days(browser, box):
     assert rule["AbortIncompleteMultipartUpload"] == {"DaysAfterInitiation": 7}
 
 
-def test_a_private_video_is_not_served(browser, box):
+def visit(port, host, path):
+    with closing(http.client.HTTPConnection("127.0.0.1", port)) as visitor:
+        visitor.request("GET", path, headers={"Host": host, "Origin": "http://a"})
+        with visitor.getresponse() as response:
+            return response
+
+
+@pytest.mark.parametrize("purpose", ["mastodon", "peertube"])
+def test_private_media_are_not_served(browser, box, purpose):
     domain = "videos.example.org"
-    with client_after_wizard(browser, box, "peertube", "https://Videos.example.org/") as s3:
+    website, s3_api = (box.web_port, domain, "/"), (box.s3_port, "garage.local", f"/{domain}/")
+    port, host, root = website if purpose == "mastodon" else s3_api
+    with client_after_wizard(browser, box, purpose, "https://Videos.example.org/") as s3:
         for acl, status in {"private": 403, "public-read": 200}.items():
             s3.put_object(Bucket=domain, Key=acl, Body=b"video", ACL=acl)
-            with closing(http.client.HTTPConnection("127.0.0.1", box.web_port)) as visitor:
-                visitor.request("HEAD", f"/{acl}", headers={"Host": domain, "Origin": "http://a"})
-                with visitor.getresponse() as response:
-                    assert response.status == status
-    assert "Content-Range" in response.headers["Access-Control-Expose-Headers"]
+            response = visit(port, host, root + acl)
+            assert response.status == status
+        assert "Content-Range" in response.headers["Access-Control-Expose-Headers"]
+        assert visit(*s3_api).status == 403
+        if purpose == "peertube":
+            assert visit(box.web_port, domain, "/public-read").status == 404
+        s3.put_object_acl(Bucket=domain, Key="public-read", ACL="private")
+        assert visit(port, host, f"{root}public-read").status == 403

@@ -16,15 +16,24 @@ const { access_key_id: accessKeyId, secret_access_key: secretAccessKey } = stora
 const client = new S3Client({
   endpoint: storage.endpoint, region: storage.region,
   credentials: { accessKeyId, secretAccessKey },
-  forcePathStyle: storage.force_path_style, maxAttempts: 1,
+  forcePathStyle: storage.force_path_style, maxAttempts: 1, // A retry would hide a failure.
   requestChecksumCalculation: "WHEN_REQUIRED", responseChecksumValidation: "WHEN_REQUIRED",
 });
 const send = (Command, input) => client.send(new Command({ Bucket, ...input }));
 const video = readFileSync(path);
 
-async function store(name, Body, ACL) {
-  const Key = prefix + name;
-  const params = { Bucket, Key, Body, ...(ACL ? { ACL } : {}) };
+// In PeerTube 8.2, path style adds the bucket's name even to `base_url`, and `base_url` replaces
+// the origin of a signed link (urls.ts and pre-signed-urls.ts in server/core/lib/object-storage).
+const publicUrl = (section, Key) => `${section.base_url || storage.endpoint}/${section.bucket_name}/${Key}`;
+async function signedUrl(section, command) {
+  const url = new URL(await getSignedUrl(client, command, { expiresIn: 3600 }));
+  return (section.base_url || url.origin) + url.pathname + url.search;
+}
+const statusOf = async (url) => (await fetch(url, { method: "HEAD" })).status;
+
+async function store(name, Body, ACL, section = storage.web_videos) {
+  const Key = section.prefix + name;
+  const params = { Bucket: section.bucket_name, Key, Body, ...(ACL ? { ACL } : {}) };
   const stored = await new Upload({
     client, params, queueSize: 4, partSize: 5 * 2 ** 20, leavePartsOnError: true,
   }).done();
@@ -49,14 +58,27 @@ assert.ok(slice.equals(video.subarray(5_242_870, 5_242_890)));
 const download = new GetObjectCommand({
   Bucket, Key: key, ResponseContentDisposition: 'attachment; filename="My video.mp4"',
 });
-const answer = await fetch(await getSignedUrl(client, download, { expiresIn: 3600 }));
+const answer = await fetch(await signedUrl(storage.web_videos, download));
 assert.equal(answer.headers.get("content-disposition"), 'attachment; filename="My video.mp4"');
 assert.ok(Buffer.from(await answer.arrayBuffer()).equals(video));
+
+for (const section of [storage.streaming_playlists, storage.captions]) {
+  assert.equal(await statusOf(publicUrl(section, await store("public", "text", open, section))), 200);
+}
+for (const section of [storage.web_videos, storage.original_video_files, storage.user_exports, storage.staging]) {
+  for (const ACL of [hidden, null]) {
+    const Key = await store("private", createReadStream(path), ACL, section);
+    assert.equal(await statusOf(publicUrl(section, Key)), 403);
+    const own = await fetch(await signedUrl(section, new GetObjectCommand({ Bucket, Key })));
+    assert.ok(Buffer.from(await own.arrayBuffer()).equals(video));
+  }
+}
+assert.match(await (await fetch(`${storage.endpoint}/${Bucket}`)).text(), /AccessDenied/);
 
 // A change of privacy.
 const privacy = (ACL) => send(PutObjectAclCommand, { Key: `${prefix}acl.mp4`, ACL });
 await privacy("private");
-const anonymous = async () => (await fetch(`${storage.endpoint}/${Bucket}/${prefix}acl.mp4`, { method: "HEAD" })).status;
+const anonymous = () => statusOf(publicUrl(storage.web_videos, `${prefix}acl.mp4`));
 assert.equal(await anonymous(), 403);
 await privacy("public-read");
 assert.equal(await anonymous(), 200);

@@ -141,9 +141,9 @@ def test_snippets_use_https_and_the_website_of_a_public_domain() -> None:
     assert "=s3:https://s3900.example/media/laptop\n" in found["restic"]
     for line in ("'hostname' => 's3900.example',", "'port' => 443,", "'use_ssl' => true,"):
         assert line in found["nextcloud"]
-    for line in ("PROTOCOL=https", "HOSTNAME=s3900.example", "ALIAS_HOST=media.s3900.example"):
+    for line in ("ENDPOINT=https://s3900.example", "ALIAS_HOST=media.s3900.example"):
         assert f"S3_{line}\n" in found["mastodon"]
-    assert f"base_url: '{site}'" in found["peertube"]
+    assert "endpoint: 'https://s3900.example'" in found["peertube"]
     assert "Port: 443\n" in found["cyberduck"]
 
 

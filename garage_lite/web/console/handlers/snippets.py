@@ -1,7 +1,7 @@
 """Configuration snippets for applications, with this node's address and access key filled in.
 
-The snippets come from the manual's pages, whose settings are tested with the real programs. Only
-the example values are replaced. This module does no I/O except reading the manual.
+The snippets come from the manual's pages, which say how their settings were checked. Only the
+example values are replaced. This module does no I/O except reading the manual.
 """
 
 from __future__ import annotations
@@ -76,6 +76,9 @@ class Snippet:
         """Return what the user must do besides pasting it. `t` translates."""
         applies = {
             "connect.password": "RESTIC_PASSWORD" in self.text,
+            "connect.server": self.name in _SERVERS,
+            "connect.viewers": self.name == "peertube",
+            "connect.ipv6": self.name == "mastodon" and "://[" in self.text,
             "connect.domain": EXAMPLE_DOMAIN in self.text,
             "connect.acls": "public-read" in self.text,
         }
@@ -91,8 +94,8 @@ _PAGES: Final = (
     ("peertube", "PeerTube", "peertube-videos"),
 )
 """For each application: its manual page, its display name, and the bucket name in its examples."""
-_FOR_FOLDERS: Final = ("rclone", "restic")
-"""The examples of the others need a whole bucket."""
+_SERVERS: Final = ("nextcloud", "mastodon", "synapse", "peertube")
+"""These need a whole bucket."""
 
 
 @cache
@@ -107,13 +110,9 @@ def snippets(access: BucketAccess) -> list[Snippet]:
     """Return a snippet for each known application."""
     found = [_aws(access)]
     for page, title, bucket in _PAGES:
-        if access.prefix and page not in _FOR_FOLDERS:
+        if access.prefix and page in _SERVERS:
             continue
-        text = example(page)
-        text = re.sub(r"(region(?:_name)?\W+|REGION=)garage\b", rf"\g<1>{access.region}", text)
-        text = re.sub(rf"(?<![\w.-]){bucket}(?![\w.-])", access.bucket, text)
-        text = _with_addresses(text, access, f"{bucket}.{EXAMPLE_DOMAIN}")
-        text = text.replace(EXAMPLE_KEY, access.key_id).replace(EXAMPLE_SECRET, access.secret)
+        text = _filled_in(page, bucket, access)
         if access.prefix:
             folder = shlex.quote(f"/{access.prefix}laptop")
             text = text.replace("/laptop\n", f"{folder}\n")
@@ -121,27 +120,39 @@ def snippets(access: BucketAccess) -> list[Snippet]:
     return [*found, _cyberduck(access)]
 
 
-def _with_addresses(text: str, access: BucketAccess, example_site: str) -> str:
-    """Replace the example addresses in one pass, because the real ones may contain them."""
-    parts = urlsplit(access.endpoint)
-    real = {
+def _filled_in(page: str, bucket: str, access: BucketAccess) -> str:
+    """Replace the example values in one pass, because the real ones may contain them."""
+    by_pattern = {
         f"http://{EXAMPLE_HOST}:{EXAMPLE_PORT}": access.endpoint,
-        f"{EXAMPLE_HOST}:{EXAMPLE_PORT}": parts.netloc,
         EXAMPLE_HOST: access.host,
-        f"=> {EXAMPLE_PORT}": f"=> {access.port}",
-        "'use_ssl' => false": f"'use_ssl' => {str(access.is_secure).lower()}",
-        "S3_PROTOCOL=http": f"S3_PROTOCOL={parts.scheme}",
+        EXAMPLE_PORT: str(access.port),
+        "(?<='use_ssl' => )false": str(access.is_secure).lower(),
+        r"(?<=[ '=])garage(?='|$)": _escaped(page, access.region),
+        rf"(?<![\w.-]){bucket}(?![\w.-])": access.bucket,
+        EXAMPLE_KEY: _escaped(page, access.key_id),
+        EXAMPLE_SECRET: _escaped(page, access.secret),
     }
     if access.site_url is not None:
-        real[example_site] = urlsplit(access.site_url).netloc
-    return re.sub("|".join(map(re.escape, real)), lambda found: real[found[0]], text)
+        by_pattern[f"{bucket}.{EXAMPLE_DOMAIN}"] = urlsplit(access.site_url).netloc
+    values = list(by_pattern.values())
+    examples = re.compile("|".join(f"({each})" for each in by_pattern), re.M)
+    return examples.sub(lambda found: values[found.groups().index(found[0])], example(page))
+
+
+def _escaped(page: str, value: str) -> str:
+    """Escape a value for the page's syntax. An imported secret may have any printable character."""
+    if page == "nextcloud":
+        return value.replace("\\", "\\\\").replace("'", "\\'")
+    if page in ("synapse", "peertube"):
+        return value.replace("'", "''")
+    return value if page == "rclone" else shlex.quote(value)
 
 
 def _aws(access: BucketAccess) -> Snippet:
     place = shlex.quote(f"s3://{access.path}")
     text = (
-        f"export AWS_ACCESS_KEY_ID={access.key_id}\n"
-        f"export AWS_SECRET_ACCESS_KEY={access.secret}\n"
+        f"export AWS_ACCESS_KEY_ID={shlex.quote(access.key_id)}\n"
+        f"export AWS_SECRET_ACCESS_KEY={shlex.quote(access.secret)}\n"
         f"export AWS_DEFAULT_REGION={access.region}\n"
         f"export AWS_ENDPOINT_URL={access.endpoint}\n"
         f"aws s3 cp photo.jpg {place}\n"

@@ -27,7 +27,6 @@ if TYPE_CHECKING:
         ApiBucketKeyPerm,
         CorsRule,
         UpdateBucketRequestBody,
-        UpdateBucketWebsiteAccess,
     )
 
 PURPOSES: Final = {
@@ -43,7 +42,7 @@ PURPOSES: Final = {
 """Maps each purpose to the suggested bucket name."""
 HOUSEHOLD_PURPOSES: Final = 3
 """The page shows this many. The others, which are for server applications, take a click."""
-PUBLIC_PURPOSES: Final = frozenset({"website", "mastodon", "peertube"})
+WEBSITE_PURPOSES: Final = frozenset({"website", "mastodon"})
 """Purposes whose buckets are publicly readable through the website endpoint."""
 _PUBLIC_CORS_RULE: Final[CorsRule] = {
     "AllowedOrigin": ["*"],
@@ -54,7 +53,7 @@ _PUBLIC_CORS_RULE: Final[CorsRule] = {
 }
 WEBSITE_CACHE_SECONDS: Final = 10
 ACL_PURPOSES: Final = frozenset({"mastodon", "peertube"})
-"""These applications hide single objects from the website with the ACL `private`."""
+"""These applications make single objects public or private with ACLs."""
 VERSIONED_PURPOSES: Final = frozenset({"files", "backups"})
 
 
@@ -135,9 +134,10 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
     await admin.buckets.configure(bucket_id(bucket["id"]), {"lifecycle": rules})
     if purpose in ACL_PURPOSES:
         await perform(admin, ops.SetBucketObjectAcls(enabled))
-    if purpose in PUBLIC_PURPOSES:
-        access: UpdateBucketWebsiteAccess = {"enabled": True, "indexDocument": "index.html"}
-        body: UpdateBucketRequestBody = {"websiteAccess": access, "corsRules": [_PUBLIC_CORS_RULE]}
+    if purpose in WEBSITE_PURPOSES | ACL_PURPOSES:
+        body: UpdateBucketRequestBody = {"corsRules": [_PUBLIC_CORS_RULE]}
+        if purpose in WEBSITE_PURPOSES:
+            body["websiteAccess"] = {"enabled": True, "indexDocument": "index.html"}
         if purpose == "website" and admin.features.may_store(Feature.WEBSITE_CACHE):
             body["websiteCacheSeconds"] = WEBSITE_CACHE_SECONDS
         await perform(admin, ops.UpdateBucket({"id": bucket["id"], "body": body}))
