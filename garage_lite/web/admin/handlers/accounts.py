@@ -157,8 +157,13 @@ async def end_logins(
 
 
 @changes(ops.DeleteAccount, password=True)
-async def delete_account(context: AdminContext, request: DeleteAccountRequest) -> None:
-    await context.accounts.delete(context.accounts.find(request["name"]))
+async def delete_account(
+    context: AdminContext, request: DeleteAccountRequest, authorize: Authorize
+) -> None:
+    account = context.accounts.find(request["name"])
+    if account.is_admin:
+        await authorize(_FULL_ACCESS)
+    await context.accounts.delete(account)
 
 
 @changes(ops.AllowBucketAccount, password=False)
