@@ -39,6 +39,8 @@ from tests.web.world import Wire, request_bytes
 
 PASSWORD = "four-quiet-rivers"
 MASTER_TOKEN, METRICS_TOKEN = "the-master-token", "the-metrics-token"
+FROM_AFAR = {"x-forwarded-for": "203.0.113.7"}
+"""A request with a proxy's header does not count as one from the home network."""
 
 
 class Box:
@@ -76,6 +78,10 @@ class Box:
         reply = await self.signed(self.root, Row("", method, target, **fields))
         assert reply.status < 300, reply
         return reply
+
+    async def jobs_ended(self) -> None:
+        running = self.console.node.admin.workers.runner.running_jobs()
+        await asyncio.gather(*(job.task for job in running))
 
     @contextmanager
     def with_wizard(self, state: str, **machine: Any) -> Iterator[WizardProgress]:
@@ -149,14 +155,17 @@ _SHORTCUTS = {
     "garage_lite.web.http.rate_limit.TokenRateLimiter.failed": lambda *_: None,
     "garage_lite.web.console.auth.rate_limit.LoginRateLimiter.wait_seconds": lambda *_: 0,
     "garage_lite.web.http.server.LAST_REQUESTS_SECONDS": 0,
+    "garage_lite.web.console.handlers.audit.record": lambda *_: None,
     "os.fsync": lambda _: None,
     "os.fdatasync": lambda _: None,
 }
-"""Hashes and syncs would take most of the time, and rate limits would hide the refusals."""
+"""Hashes, syncs and the audit log would take most of the time. Rate limits would hide refusals."""
 
 
 @asynccontextmanager
-async def running_box(directory: Path, **admin: Any) -> AsyncIterator[Box]:
+async def running_box(
+    directory: Path, *, is_claimed: bool = True, **admin: Any
+) -> AsyncIterator[Box]:
     """`admin` has further settings of the admin port."""
     ports = dict(zip(("s3", "k2v", "admin", "web"), free_ports(4), strict=True))
     at = {name: f"127.0.0.1:{port}" for name, port in ports.items()}
@@ -188,5 +197,6 @@ async def running_box(directory: Path, **admin: Any) -> AsyncIterator[Box]:
         await enter(open_listeners(node, mesh, notifier, ConsoleListeners(console)))
         box = Box(console, ports)
         stack.callback(box.close)
-        await box.set_up()
+        if is_claimed:
+            await box.set_up()
         yield box

@@ -27,6 +27,10 @@ class Caller:
     account: str = ""
     cookie: str = ""
 
+    async def take(self, steps):
+        for step in steps:
+            await step(self)
+
     async def on_bucket(self, operation, **fields):
         return await self.box.do(operation, bucketId=self.bucket_id, **fields)
 
@@ -198,6 +202,5 @@ async def new_caller(box: Box, name: str, steps=None) -> Caller:
     caller.bucket_id = (await box.do(operation, globalAlias=caller.bucket))["id"]
     await caller.on_bucket("SetBucketVersioning", enabled=True)
     await caller.write("photos/file")
-    for step in (KEYS | LIMITED)[name] if steps is None else steps:
-        await step(caller)
+    await caller.take((KEYS | LIMITED)[name] if steps is None else steps)
     return caller

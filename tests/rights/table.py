@@ -8,7 +8,7 @@ A table has three kinds of entries. An indented line continues an entry, and `#`
 
 Two or more spaces separate the fields of a row. The test fills in each `$variable`.
 
-    {...}, [...], <...>         the body
+    {...}, [...], <...>         the body; any other body follows the word `body`
     name: value                 a header
     form a=1&b=2                the fields of a form
     needs A B                   the policy actions or token scopes that the request needs
@@ -27,7 +27,7 @@ from string import Template
 
 from tests.support.sigv4 import Reply
 
-_OPTIONS = ("form", "needs", "shows", "refusal", "status")
+_OPTIONS = ("body", "form", "needs", "shows", "refusal", "status")
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ class Row:
             or reply.headers.get("location") == "/login"
         ):
             return "refused"
-        if reply.status < 300 or str(reply.status) in self.status.split():
+        if str(reply.status) == self.status or (reply.status < 300 and self.status != "501"):
             return "refused" if self.shows else "allowed"
         return f"{reply.status} {reply.body[:200]!r}"
 
@@ -92,7 +92,7 @@ def read_table(name: str, callers: Mapping[str, object] | list[str]) -> list[Row
 
 def _row(entry: str, allowed: frozenset[str]) -> Row:
     fields = re.split(" {2,}", entry)
-    if re.match("[A-Z]+ /", entry):  # A row without a name is named by its request.
+    if re.match("[A-Z]+ [/$]", entry):  # A row without a name is named by its request.
         fields.insert(0, fields[0])
     name, request, *rest = fields
     options, headers, body = {}, {}, ""
@@ -105,7 +105,7 @@ def _row(entry: str, allowed: frozenset[str]) -> Row:
         else:
             assert word.endswith(":"), entry
             headers[word[:-1]] = value
-    return Row(name, *request.split(), allowed, body, headers, **options)
+    return Row(name, *request.split(), allowed, headers=headers, **{"body": body} | options)
 
 
 async def check_rows(
@@ -119,5 +119,8 @@ async def check_rows(
     for row in (each.filled(values) for each in rows):
         expected = "allowed" if caller in row.allowed else "refused"
         if (found := row.outcome(await send(row))) != expected:
-            wrong.append(f"{row.name}: must be {expected} for {caller}, but is {found}")
+            label = (
+                f"{row.name} {row.body[:80]!r} {row.shows}" if row.body or row.shows else row.name
+            )
+            wrong.append(f"{label}: must be {expected} for {caller}, but is {found}")
     assert not wrong, "\n".join(["", *wrong])

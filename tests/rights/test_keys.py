@@ -11,14 +11,25 @@ import pytest_asyncio
 from garage_lite.web.console.dav.service import HANDLERS as DAV_METHODS
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_ROUTES
 from garage_lite.web.s3.protocol.operations import OPERATIONS, Scope, find_operation
+from tests.rights.box import FROM_AFAR
 from tests.rights.callers import KEYS, LIMITED, new_caller
-from tests.rights.table import check_rows, read_table
-from tests.web.console.dav.client import basic
+from tests.rights.table import Row, check_rows, read_table
+from tests.web.console.dav.client import basic, digest
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 S3, ACLS, K2V, DAV = (read_table(name, KEYS) for name in ("s3", "s3_acls", "k2v", "webdav"))
 ALWAYS_FOR_OWNERS = ("GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy")
+TRY_UNIMPLEMENTED = (
+    "public",
+    "read-write",
+    "owner",
+    "vault",
+    "folder-writer",
+    "member-writer",
+    "member-owner",
+)
+"""To save time, only the strongest caller of each kind sends the requests that can do nothing."""
 LOCKED = {
     "x-amz-object-lock-mode": "GOVERNANCE",
     "x-amz-object-lock-retain-until-date": "2100-01-01T00:00:00Z",
@@ -56,8 +67,7 @@ async def locking_caller(box, name):
     caller = await new_caller(box, name, [])
     await caller.on_bucket("SetBucketObjectLock")
     values = await s3_values(caller)
-    for step in KEYS[name]:
-        await step(caller)
+    await caller.take(KEYS[name])
     return caller, values
 
 
@@ -70,6 +80,12 @@ def parts_of(row):
 async def test_the_s3_table_has_exactly_the_operations_of_the_product():
     rows = [row for row in S3 if not row.target.startswith("/minio/")]
     assert {row.operation for row in rows} == set(OPERATIONS)
+    without_actions = {row.name for row in rows if not (row.needs or row.status == "501")}
+    assert without_actions & set(OPERATIONS) == {
+        "ListBuckets",
+        "CreateBucket",
+        "WriteGetObjectResponse",
+    }
     for row in rows:
         depth, query = parts_of(row)
         scope = (Scope.SERVICE, Scope.BUCKET, Scope.OBJECT)[depth]
@@ -86,7 +102,8 @@ async def test_the_k2v_and_webdav_tables_have_exactly_the_routes_of_the_product(
 async def test_s3_and_k2v(box, name):
     caller, values = await locking_caller(box, name)
     await check_rows(K2V, name, partial(box.signed, caller.key, service="k2v"), values)
-    await check_rows(S3, name, partial(box.signed, caller.key), values)
+    rows = [row for row in S3 if row.status != "501" or name in TRY_UNIMPLEMENTED]
+    await check_rows(rows, name, partial(box.signed, caller.key), values)
     await caller.on_bucket("SetBucketObjectAcls", enabled=True)
     await box.prepare("PUT", f"/{caller.bucket}/open", headers={"x-amz-acl": "public-read"})
     await check_rows(ACLS, name, partial(box.signed, caller.key), values)
@@ -102,9 +119,20 @@ def drive_of(caller):
 async def test_webdav(box, name):
     caller = await new_caller(box, name, [])
     await caller.write("private/file", "photos/moved", "photos/deleted", "photos/folder/file")
-    for step in KEYS[name]:
-        await step(caller)
+    await caller.take(KEYS[name])
     await check_rows(DAV, name, drive_of(caller), {"bucket": caller.bucket})
+
+
+async def test_outside_the_home_a_drive_needs_digest_with_the_right_secret(box):
+    row = Row("", "GET", "/dav/foreign/photos/file", headers=FROM_AFAR)
+    asked = (await box.send("admin", row, {})).headers["www-authenticate"], "GET", row.target
+    name, secret = box.root.access_key, box.root.secret_key
+    for login, expected in (
+        (basic(name, secret), "refused"),
+        (digest(name, "wrong", *asked, 1), "refused"),
+        (digest(name, secret, *asked, 2), "allowed"),
+    ):
+        assert row.outcome(await box.send("admin", row, {"authorization": login})) == expected
 
 
 @pytest.mark.parametrize("name", LIMITED)

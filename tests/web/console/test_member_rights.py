@@ -1,4 +1,4 @@
-"""Calls every declared operation and console route as a member."""
+"""Tests what members find in listings, searches and archives. tests/rights/ has their rights."""
 
 import base64
 import io
@@ -9,51 +9,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from garage_lite.core.store.bucket_settings import SETTINGS
-from garage_lite.services.operations import OPERATIONS
-from garage_lite.web.console.routes import MODULES
 from tests.e2e.browser import PASSWORD
 from tests.support.waiting import until
-from tests.web.console.reserved import ADMIN_OPERATIONS, ADMIN_ROUTES, PUBLIC_ROUTES
-from tests.web.console.visitor import PASSWORD as OWN_PASSWORD
 from tests.web.console.visitor import Visitor, link_status, new_member
-
-ROUTES = {f"{r.method}:{r.path}": r for module in MODULES for r in module.ROUTES}
-PERSONAL = """
-    GET:/api/session GET:/api/sessions DELETE:/api/sessions/{id} POST:/api/password
-    GET:/api/second-factor POST:/api/second-factor DELETE:/api/second-factor
-    GET:/api/endpoints GET:/api/endpoints/sites GET:/api/endpoints/applications
-    POST:/api/objects/{bucket}/folders/find
-    GET:/api/jobs GET:/api/jobs/{job} DELETE:/api/jobs/{job} POST:/api/jobs/{job}/cancel
-    GET:/api/search GET:/api/links DELETE:/api/links/{link}
-    GET:/api/devices POST:/api/devices POST:/api/devices/lost POST:/api/objects/{bucket}/bin/empty
-    GET:/api/drives POST:/api/drives GET:/api/drives/address GET:/api/full-quotas
-    GET:/api/mass-changes POST:/api/mass-changes/answer
-"""
-READS = """GET: GET:/sorted GET:/size GET:/content GET:/versions GET:/deleted GET:/bin GET:/zip
-    POST:/zip POST:/zip/check POST:/present POST:/targets POST:/links"""
-WRITES = """PUT:/content POST:/copy POST:/move POST:/delete POST:/uploads GET:/uploads/{upload}
-    DELETE:/uploads/{upload} PUT:/uploads/{upload}/parts/{number} POST:/uploads/{upload}/complete
-    POST:/versions/restore POST:/versions/delete POST:/deleted/restore
-    POST:/jobs POST:/jobs/preview"""
-ON_THUMBNAILS = " ".join(f"{m}:/api/objects/{{bucket}}/thumbnail" for m in ("GET", "POST", "PUT"))
-"""objects/test_thumbnails.py checks who may use them."""
-ON_FILES = {
-    each.replace(":", ":/api/objects/{bucket}"): each for each in f"{READS} {WRITES}".split()
-}
-ON_BUCKETS = {
-    "UpdateBucket": {"websiteAccess": {"enabled": False}},
-    "AddBucketAlias": {"globalAlias": "second-name"},
-    "RemoveBucketAlias": {"globalAlias": "second-name"},
-    "SetBucketVersioning": {"enabled": True},
-    "GetBucketVersionUsage": None,
-    "EmptyBucket": {},
-    "DeleteBucket": None,
-}
-ON_KEYS = {"GetKeyInfo": None, "GetKeyLastUse": None, "UpdateKey": {"name": "x"}, "DeleteKey": None}
-ON_RESTORES = ["RestoreBucket", "ListBucketRestores", "CancelBucketRestore"]
-"""test_going_back.py checks who may use them."""
-OTHERS = "ListBuckets ListBucketsInfo GetBucketInfo CreateBucket ListKeysInfo CreateKey"
 
 
 @pytest.fixture(scope="module")
@@ -69,66 +27,6 @@ def home(node):
         for folder in ("ann", "anne", "common"):
             admin.ask("PUT", f"/api/objects/{bucket}/content", b"x", key=f"{folder}/file")
     return SimpleNamespace(admin=admin, ann=ann, files=f"/api/objects/{ids['family']}", **ids)
-
-
-def test_every_operation_and_route_has_a_rule():
-    ruled = [*ADMIN_OPERATIONS.split(), *OTHERS.split(), *ON_BUCKETS, *ON_KEYS, *ON_RESTORES]
-    assert sorted(ruled) == sorted(OPERATIONS)
-    levels = {
-        "ADMIN": ADMIN_ROUTES,
-        "PUBLIC": PUBLIC_ROUTES,
-        "MEMBER": " ".join([PERSONAL, ON_THUMBNAILS, *ON_FILES]),
-    }
-    expected = {name: level for level, names in levels.items() for name in names.split()}
-    assert {name: route.access.name for name, route in ROUTES.items()} == expected
-
-
-def test_the_declarations_give_members_no_more():
-    rules = {name: each.members for name, each in OPERATIONS.items() if each.members}
-    assert rules.keys().isdisjoint(ADMIN_OPERATIONS.split())
-    when_full = {name for name, rule in rules.items() if rule.when_full}
-    removals = {"RemoveBucketAlias", "EmptyBucket", "DeleteBucket", "DeleteKey"}
-    assert when_full == {*removals, *ON_RESTORES, "SetBucketVersioning"}
-    changed = {each.json_name for each in SETTINGS if each.member_action}
-    assert changed == {"websiteConfig", "websiteCacheSeconds", "corsRules", "lifecycleRules"}
-
-
-def test_what_is_for_administrators_is_refused(home):
-    calls = [(OPERATIONS[name].method, f"/v2/{name}") for name in ADMIN_OPERATIONS.split()]
-    calls += [each.replace("{bucket}", home.family).split(":") for each in ADMIN_ROUTES.split()]
-    for method, path in [
-        *calls,
-        ("GET", "/metrics"),
-        ("GET", "/v1/status"),
-        ("GET", "/v1/key?list"),
-    ]:
-        answer = home.ann.call(method, path)
-        assert answer.status == 403 and b"account is not allowed" in answer.body, path
-
-
-def on_file(visitor, name, bucket, folder):
-    method, path = name.format(bucket=bucket, upload="0" * 32, number=1).split(":")
-    key = f"{folder}file"
-    body = {"key": key, "version": "null", "size": 1, "seconds": 60, "etags": ["x"]}
-    body |= {"items": [{"from": key, "to": key + "2"}]}
-    body |= {"kind": "move", "to": folder, "name": "file3"} if "/jobs" in path else {}
-    body |= {} if path.endswith("restore") else {"keys": [key]}
-    query = {"key": folder if "/zip" in path else key, "prefix": folder, "folder": folder}
-    form = {"names": '["file"]'} if ROUTES[name].form else None
-    answer = visitor.call(method, path, None if method == "GET" else body, form=form, **query)
-    if path.endswith("/jobs") and answer.status == 200:
-        visitor.ended(answer.json["job"])
-    return answer.status
-
-
-@pytest.mark.parametrize("name", ON_FILES)
-def test_a_file_route_works_only_in_the_members_folders(home, name):
-    home.admin.ask("PUT", f"{home.files}/content", b"x", key="ann/file")
-    assert on_file(home.ann, name, home.hidden, "ann/") == 403
-    assert on_file(home.ann, name, home.family, "anne/") == 403
-    reads = ON_FILES[name] in READS.split()
-    assert on_file(home.ann, name, home.family, "common/") == (200 if reads else 403)
-    assert on_file(home.ann, name, home.family, "ann/") in ((200,) if reads else (200, 400, 404))
 
 
 def test_a_search_of_all_buckets_covers_only_the_members_folders(home):
@@ -189,43 +87,6 @@ def test_a_limited_writer_renames_and_restores_but_deletes_no_version(home, node
     assert own["lifecycleRules"][0]["AbortIncompleteMultipartUpload"] == {"DaysAfterInitiation": 7}
     key = cleo.ask("POST", "/v2/CreateKey", {"permanentDelete": False})
     assert "s3:DeleteObjectVersion" in key["policy"] and len(key["identityBuckets"]) == 2
-
-
-def test_a_bucket_operation_works_only_on_the_members_own(home):
-    own = home.ann.ask("POST", "/v2/CreateBucket", {"globalAlias": "anns"})["id"]
-    assert home.ann.call("POST", "/v2/UpdateBucket", {"quotas": {}}, id=own).status == 403
-    for name, fields in ON_BUCKETS.items():
-        operation = OPERATIONS[name]
-        for bucket, status in ((home.hidden, 403), (home.family, 403), (own, 200)):
-            body = fields if operation.query else fields | {"bucketId": bucket}
-            answer = home.ann.call(
-                operation.method,
-                f"/v2/{name}",
-                body,
-                id=bucket,
-                bucketId=bucket,
-                password=OWN_PASSWORD,
-            )
-            assert answer.status == status, (name, answer)
-
-
-def test_keys_links_and_sessions_are_only_the_members_own(home, node):
-    ann, bob = home.ann, new_member(node, "bob")
-    assert bob.call("POST", "/v2/CreateBucket", {"globalAlias": "bobs"}).status == 403
-    for fields in ({"account": "ann"}, {"allow": {"createBucket": True}}):
-        assert bob.call("POST", "/v2/CreateKey", fields).status == 403
-    own, plain = (
-        each.ask("POST", "/v2/CreateKey", {})["accessKeyId"] for each in (ann, home.admin)
-    )
-    link = ann.ask("POST", f"{home.files}/links", {"seconds": 600}, key="common/file")
-    assert bob.ask("GET", "/v2/ListKeysInfo") == bob.ask("GET", "/api/links") == []
-    assert bob.call("GET", "/api/endpoints/applications", key=own, path="family").status == 403
-    assert bob.call("DELETE", f"/api/links/{link['id']}").status == 404
-    assert bob.call("DELETE", f"/api/sessions/{ann.ask('GET', '/api/session')['id']}").status == 404
-    assert len(bob.ask("GET", "/api/sessions")) == 1
-    for name, body in ON_KEYS.items():
-        for who, key, status in ((bob, own, 403), (ann, plain, 403), (ann, own, 200)):
-            assert who.call(OPERATIONS[name].method, f"/v2/{name}", body, id=key).status == status
 
 
 def test_a_deny_holds_in_archives_copies_and_links(home, node):

@@ -1,4 +1,4 @@
-"""Every S3 operation, with the permission that it needs and a request for it."""
+"""A request for every S3 operation. The tests that send them state the expected answers."""
 
 from __future__ import annotations
 
@@ -7,22 +7,14 @@ from dataclasses import dataclass
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
 from garage_lite.web.s3.dispatch import HANDLERS
-from garage_lite.web.s3.protocol.operations import ROUTES, RequiredPermission, S3Operation, Scope
+from garage_lite.web.s3.protocol.operations import ROUTES, S3Operation, Scope
 from tests.web.forms import post, signed_fields
 from tests.web.world import Answer, S3World, request_bytes
 
 BUCKET = "bucket"
 GRANTED = {
     "stranger": Permission.NONE,
-    "reader": Permission.READ,
-    "writer": Permission.WRITE,
-    "owner": Permission.OWNER,
     "expired": Permission.ALL,
-}
-NEEDED = {
-    RequiredPermission.READ: Permission.READ,
-    RequiredPermission.WRITE: Permission.WRITE,
-    RequiredPermission.OWNER: Permission.OWNER,
 }
 VALUES = {"list-type": "2", "uploadId": "0" * 32}
 
@@ -39,22 +31,12 @@ class Cell:
     def request(self) -> tuple[str, str]:
         """The path and query of this cell's request."""
         path = {Scope.SERVICE: "/", Scope.BUCKET: f"/{BUCKET}", Scope.OBJECT: f"/{BUCKET}/none"}
-        if self.operation.permission is RequiredPermission.CREATE_BUCKET:
+        if self.operation.name == "CreateBucket":
             return "/new-bucket", ""
         query = "&".join(sorted(f"{name}={VALUES.get(name, '')}" for name in self.parameters))
         if self.operation.name.startswith("UploadPart"):
             query = f"partNumber=1&{query}"
         return path[self.scope], query
-
-    def allows(self, caller: str) -> bool:
-        right = self.operation.permission
-        if caller in ("anonymous", "expired"):
-            return False
-        if right is RequiredPermission.CREATE_BUCKET:
-            return False  # none of these keys may create buckets
-        if self.scope is Scope.SERVICE:
-            return right is RequiredPermission.NONE
-        return bool(GRANTED[caller] & NEEDED[right])
 
 
 CELLS = [

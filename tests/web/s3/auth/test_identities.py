@@ -10,12 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import MalformedPolicy, NotAllowedHere
-from garage_lite.core.model.access import actions
 from garage_lite.core.model.access.identity_policy import parse_identity_policy, unused_actions
 from garage_lite.core.model.access.wildcard import Patterns, remainders
 from garage_lite.core.model.accounts import Level
 from garage_lite.core.model.buckets import Permission
-from garage_lite.web.s3.auth.actions import ACTIONS
 from tests.web.s3.auth.matrix import BUCKET, ON_BUCKET
 from tests.web.s3.auth.people import People, allowed
 from tests.web.world import request_bytes
@@ -42,33 +40,10 @@ async def m(tmp_path_factory):
         yield world
 
 
-def of_keys(*callers):
-    return {cell.operation.name for cell in ON_BUCKET if any(map(cell.allows, callers))}
-
-
 EVERY = {cell.operation.name for cell in ON_BUCKET}
-READS = of_keys("reader") | {"GetObjectAcl"}
 MEMBERS = {
-    "nothing": ({}, set()),
-    "reads": ({"level": Level.READ}, READS),
-    "writes": (
-        {"level": Level.WRITE},
-        READS | (of_keys("writer") - {"PutObjectRetention"}) | {"PutObjectAcl"},
-    ),
-    "owns": (
-        {"level": Level.OWNER},
-        {name for name in EVERY if ACTIONS[name] not in actions.FOR_ADMINISTRATORS},
-    ),
-    # DeleteObjects is decided for each entry of its body.
-    "elsewhere": (
-        {"level": Level.WRITE, "folder": "other/"},
-        {"HeadBucket", "GetBucketLocation", "DeleteObjects"},
-    ),
-    "administers": ({"admin": True}, EVERY),
-    "disabled": ({"level": Level.OWNER, "disabled": True}, set()),
     "by policy": ({"policy": policy(ALL)}, EVERY),
     "other buckets": ({"policy": policy(rule("s3:*", "bucket-*", "buck", "buck/*"))}, set()),
-    "wide key": ({"level": Level.READ, "limit": policy(ALL)}, READS),
     "narrow key": (
         {"level": Level.READ, "limit": policy(rule("s3:GetBucketVersioning", "*"))},
         {"GetBucketVersioning"},
@@ -79,7 +54,7 @@ MEMBERS = {
 
 @shared
 @pytest.mark.parametrize("name", MEMBERS)
-async def test_every_operation_for_each_kind_of_member(m, name):
+async def test_every_operation_under_an_identity_policy(m, name):
     options, expected = MEMBERS[name]
     await m.member(name, **options)
     assert await allowed(m, name) == expected

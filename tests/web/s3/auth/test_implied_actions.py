@@ -13,7 +13,6 @@ from garage_lite.core.model.access import actions
 from garage_lite.core.model.access.grants import Access, Grant, statements_of
 from garage_lite.core.model.buckets import Permission
 from tests.web.forms import post, signed_fields
-from tests.web.s3.auth.matrix import ON_BUCKET, REPAIRS, Matrix
 from tests.web.s3.auth.policies import ARN, PUBLIC, World, allow, deny
 from tests.web.s3.auth.sample_requests import CONTENT, ETAG, PARTS, TAGGED, copy_of
 from tests.web.world import request_bytes
@@ -60,66 +59,6 @@ async def locked(tmp_path):
     async with World(tmp_path) as world:
         await prepare(world, {"x-amz-bucket-object-lock-enabled": "true"})
         yield world
-
-
-# --- the own action of every operation
-
-OWN_ACTION = {
-    **dict.fromkeys(["HeadObject", "GetObjectAttributes"], "GetObject"),
-    **dict.fromkeys(["PostObject", "CreateMultipartUpload", "UploadPart"], "PutObject"),
-    "CompleteMultipartUpload": "PutObject",
-    **dict.fromkeys(["HeadBucket", "ListObjects", "ListObjectsV2"], "ListBucket"),
-    "ListObjectVersions": "ListBucketVersions",
-    "ListMultipartUploads": "ListBucketMultipartUploads",
-    "ListParts": "ListMultipartUploadParts",
-    "DeleteBucketTagging": "PutBucketTagging",
-    "DeleteBucketOwnershipControls": "PutBucketOwnershipControls",
-    "GetBucketAccelerateConfiguration": "GetAccelerateConfiguration",
-    "GetBucketReplication": "GetReplicationConfiguration",
-    "DeleteBucketLifecycle": "PutLifecycleConfiguration",
-    **{
-        f"{verb}{operation}": f"{'Get' if verb == 'Get' else 'Put'}{action}"
-        for verb in ("Get", "Put", "Delete")
-        for operation, action in {
-            "BucketCors": "BucketCORS",
-            "BucketEncryption": "EncryptionConfiguration",
-            "BucketLifecycleConfiguration": "LifecycleConfiguration",
-            "BucketNotificationConfiguration": "BucketNotification",
-            "ObjectLockConfiguration": "BucketObjectLockConfiguration",
-            "PublicAccessBlock": "BucketPublicAccessBlock",
-        }.items()
-    },
-    **{
-        operation: f"Get{name}Configuration"
-        for name in ("Analytics", "IntelligentTiering", "Inventory", "Metrics")
-        for operation in (f"GetBucket{name}Configuration", f"ListBucket{name}Configurations")
-    },
-}
-TESTED_BELOW = {"CopyObject", "UploadPartCopy", "DeleteObjects"}
-
-
-async def test_every_operation_needs_its_own_action_and_no_other(tmp_path):
-    async with Matrix(tmp_path) as m:
-        await m.fill()
-        who = m.callers["stranger"].id
-        for cell in ON_BUCKET:
-            name = cell.operation.name
-            if name in TESTED_BELOW:
-                continue
-            await m.call("PUT", "/bucket/none", body=b"")
-            action = f"s3:{OWN_ACTION.get(name, name)}"
-            for members, refused in (
-                ({"NotAction": action}, True),
-                ({"Action": action}, False),
-            ):
-                await World.set_policy(m, on_everything("Allow", who, **members))
-                answer = await m.ask(cell, "stranger")
-                assert (answer.status == 403) == refused, (name, members)
-            await World.set_policy(m, on_everything("Deny", "*", Action=action))
-            await m.buckets.allow(m.names.resolve("bucket").id, who, Permission.ALL)
-            assert ((await m.ask(cell, "stranger")).status == 403) != (name in REPAIRS), name
-            await m.buckets.deny(m.names.resolve("bucket").id, who, Permission.ALL)
-            await m.call("DELETE", "/bucket", "policy=")
 
 
 # --- the further actions

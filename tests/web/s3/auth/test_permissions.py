@@ -1,9 +1,6 @@
-"""Tests the permissions of every operation for every kind of caller, against a listening node.
+"""Tests that policies, ACLs, quotas, aliases and expiry hold for every kind of request.
 
-The matrix is generated from the table of operations, so a new operation is tested automatically.
-Each cell expects the response of Garage 2.5: listed operations need read or write permission, and
-all others need owner permission. Permissions are checked before a response reveals what exists or
-what is implemented.
+tests/rights/ says who may call each operation.
 """
 
 from __future__ import annotations
@@ -17,16 +14,12 @@ import pytest
 import pytest_asyncio
 
 from garage_lite.core.model.buckets import Permission
-from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import (
-    OPERATIONS,
     Scope,
 )
 from tests.web.forms import post, signed_fields
 from tests.web.s3.auth.matrix import BUCKET, CELLS, ON_BUCKET, REPAIRS, Cell, Matrix
 from tests.web.world import Answer, S3World, request_bytes
-
-CALLERS = ("anonymous", "stranger", "reader", "writer", "owner", "expired")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -34,36 +27,6 @@ async def m(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Matrix]:
     async with Matrix(tmp_path_factory.mktemp("matrix")) as matrix:
         await matrix.fill()
         yield matrix
-
-
-def test_the_matrix_is_whole() -> None:
-    assert {cell.operation.name for cell in CELLS} == set(OPERATIONS)
-
-
-@pytest.mark.asyncio(loop_scope="module")
-@pytest.mark.parametrize("caller", CALLERS)
-@pytest.mark.parametrize("cell", CELLS, ids=lambda cell: cell.operation.name)
-async def test_a_cell(m: Matrix, cell: Cell, caller: str) -> None:
-    answer = await m.ask(cell, caller)
-    if not cell.allows(caller):
-        assert answer.status == 403
-        assert cell.method == "HEAD" or answer.code == "AccessDenied"
-    elif cell.header:
-        # Writing is allowed; the source of a copy must be readable too.
-        assert (answer.status, answer.code) == (403, "AccessDenied")
-    elif cell.operation.name not in HANDLERS:
-        assert (answer.status, answer.code) == (501, "NotImplemented")
-    else:
-        assert answer.status not in (403, 501) and answer.status < 500
-
-
-@pytest.mark.asyncio(loop_scope="module")
-async def test_only_permitted_callers_changed_anything(m: Matrix) -> None:
-    listed = (await m.call("GET", f"/{BUCKET}")).xml("ListBucketResult")
-    assert listed.child("Contents") is None
-    assert (await m.call("HEAD", "/new-bucket")).status == 404
-    refused = await m.call("DELETE", f"/{BUCKET}", key=m.callers["owner"])
-    assert refused.code == "BucketNotEmpty"
 
 
 # --- a bucket whose policy lets everybody read and list

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import botocore.session
 import pytest
 
@@ -15,7 +13,6 @@ from garage_lite.web.s3.protocol.operations import (
     ROUTES,
     SUB_RESOURCES,
     WRITE,
-    RequiredPermission,
     Scope,
     find_operation,
 )
@@ -56,7 +53,6 @@ def request_of(name: str) -> tuple[str, Scope, set[str], set[str]]:
 def test_every_operation_of_aws_is_named(name: str) -> None:
     method, scope, parameters, headers = request_of(name)
     found = find_operation(method, scope, parameters, headers)
-    assert found.name == OLD_NAMES.get(name) or ELSEWHERE.get(name, name)
     assert found.name in {OLD_NAMES.get(name, name), ELSEWHERE.get(name)}
 
 
@@ -64,18 +60,6 @@ def test_what_is_built_is_named() -> None:
     assert set(OPERATIONS) >= HANDLERS.keys()
     assert HANDLERS.keys() >= READ | WRITE
     assert len(OPERATIONS) == sum(len(place) for place in ROUTES.values())
-
-
-@pytest.mark.parametrize("name", OPERATIONS)
-def test_rights_follow_garages_rule(name: str) -> None:
-    right = OPERATIONS[name].permission
-    if name in READ:
-        assert right is RequiredPermission.READ
-        assert re.match("Get|Head|List", name)
-    elif name in WRITE:
-        assert right is RequiredPermission.WRITE
-    elif name not in ("ListBuckets", "CreateBucket"):
-        assert right is RequiredPermission.OWNER
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "POST", "DELETE"])
