@@ -84,6 +84,13 @@ class Box:
         await asyncio.gather(*(job.task for job in running))
 
     @contextmanager
+    def earlier(self, seconds: int) -> Iterator[None]:
+        """Backdate the links and invitations that are made in this block."""
+        then_ms = self.console.clock.now_ms() - 1000 * seconds
+        with patch.object(SystemClock, "now_ms", lambda _: then_ms):
+            yield
+
+    @contextmanager
     def with_wizard(self, state: str, **machine: Any) -> Iterator[WizardProgress]:
         """Give the node a wizard in this state, and a machine that can do nothing."""
         progress = WizardProgress(self.console.files, self.console.account.directory)

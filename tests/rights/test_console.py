@@ -2,11 +2,11 @@
 
 import json
 from collections import defaultdict
-from dataclasses import replace
+from dataclasses import astuple, replace
 from datetime import UTC, datetime
 from functools import partial
 from types import SimpleNamespace
-from unittest.mock import AsyncMock, MagicMock
+from unittest.mock import AsyncMock, MagicMock, patch
 from urllib.parse import urlsplit
 
 import pytest
@@ -158,7 +158,7 @@ async def stored_files(caller, files):
 
 async def things_of_others(caller, files):
     other, plain = (Caller(caller.box, caller.bucket, caller.bucket_id) for _ in range(2))
-    await other.take(PEOPLE["member-owner"])
+    await other.take([*PEOPLE["member-folder-reader"], give("owner")])
     await plain.take(KEYS["reader"])
     ask = partial(caller.box.ask, other.cookie)
     job = await ask("POST", f"{files}/jobs", kind="copy", keys=["private/file"], to="theirs/")
@@ -188,7 +188,12 @@ async def test_what_a_person_may_do(box, foreign, name):
     values |= {"key": caller.key.access_key, "password": PASSWORD}
     values |= await stored_files(caller, files) | await things_of_others(caller, files)
 
+    domain = MagicMock(public_websites=lambda: [{"alias": "foreign"}])
+
     async def send(row):
+        if row.target == "/api/endpoints/sites":
+            with patch.object(type(box.console.node.admin), "domain", domain):
+                return await box.browse(caller.cookie, row)
         await box.jobs_ended()  # A running job would be in the way of the next one.
         return await box.browse(caller.cookie, row)
 
@@ -198,6 +203,31 @@ async def test_what_a_person_may_do(box, foreign, name):
         await check_rows(MASS_CHANGES, name, send, values)
     finally:
         await box.console.node.admin.storage.mass_changes.answer(values["change"])
+
+
+async def test_a_deny_of_one_action_holds_in_the_console_a_drive_and_a_link(box):
+    caller = await new_caller(box, "member-owner")
+    files, login = f"/api/objects/{caller.bucket_id}", basic(*astuple(caller.key))
+    link = await box.ask(caller.cookie, "POST", f"{files}/links", kind="folder", seconds=600)
+    second = Caller(box, "", (await new_caller(box, "anonymous")).bucket_id, account=caller.account)
+    await second.take([give("write")])
+    values = {"files": files, "bucket": caller.bucket, "second": second.bucket_id}
+    values["link"] = urlsplit(link["url"]).path
+
+    def send(row):
+        if row.target.startswith("/dav/"):
+            return box.send("admin", row, {"authorization": login})
+        return box.browse(caller.cookie, row) if files in row.target else box.signed(None, row)
+
+    for row in read_table("denials", ["member"]):
+        for action in (*row.needs.split(), ""):
+            folder = values["folder"] = box.new_name("folder")
+            stored = await box.prepare("PUT", f"/{caller.bucket}/{folder}/file", body="secret")
+            values["version"] = stored.headers["x-amz-version-id"]
+            resource = "arn:aws:s3:::*" + ("" if action.startswith("List") else "/file")
+            text = action and policy("Deny", f"s3:{action}", Resource=resource)
+            await box.do("UpdateAccount", name=caller.account, policy=text)
+            await check_rows([row], f"no-{action}" if action else "member", send, values)
 
 
 @pytest.mark.parametrize("is_allowed", [True, False])
@@ -222,6 +252,13 @@ async def test_a_box_that_is_cut_off_lets_only_its_home_read_its_copy(box, monke
     ):
         reply = await box.browse(caller.cookie, Row("", method, target, headers=headers))
         assert reply.status == (status if is_allowed else 503), (method, target, headers)
+    served = set()
+    for name, each in OPERATIONS.items():
+        row = Row("", each.method, f"/v2/{name}")
+        if each.members and (await box.browse(caller.cookie, row)).status != 503:
+            served.add(name)
+    reads = {"ListBucketsInfo", "GetBucketInfo", "GetBucketVersionUsage"}
+    assert served == (reads if is_allowed else set())
 
 
 # --- passwords and the wizard
@@ -244,6 +281,10 @@ async def test_these_routes_need_the_password(tmp_path):
                 reply = await box.browse(box.admin_cookie, row.filled({"files": files}), "wrong")
                 assert reply.status in (400, 403), row.name
                 assert b"Incorrect password" in reply.body, row.name
+            named = Caller(box, "empty")  # Starting again would delete this account.
+            await named.take(PEOPLE["administrator"])
+            again = Row("", "POST", "/maintenance/again", form=f"password={PASSWORD}")
+            assert (await box.browse(named.cookie, again)).status == 400
 
 
 async def test_a_password_alone_neither_passes_nor_removes_a_second_factor(box):
@@ -294,6 +335,9 @@ async def test_a_box_that_is_set_up_cannot_be_taken_over(box, name):
     invitation = (await box.do("CreateAccount", name=member))["invitation"]["path"]
     await box.cookie_from(invitation, f"password={PASSWORD}")
     values = {"password": PASSWORD, "member": member, "used_invitation": invitation}
+    with box.earlier(7 * 86400 + 1):
+        late = await box.do("CreateAccount", name=box.new_name("late"))
+    values["expired_invitation"] = late["invitation"]["path"]
     values["disabled"] = (await new_caller(box, "disabled")).account
 
     async def send(row):
@@ -318,7 +362,7 @@ async def test_the_wizard_publishes_only_the_buckets_of_public_sites(box):
         site = {"host": f"{name}.web.localhost"}
         if (await box.send("web", Row("", "GET", "/file"), site)).status == 200:
             public.add(purpose)
-    assert public == {"website", "mastodon", "peertube"}
+    assert public == {"website", "mastodon"}
 
 
 # --- share links
@@ -351,7 +395,7 @@ LINK_STATES = {
 
 
 @pytest.mark.parametrize("state", LINK_STATES)
-async def test_share_links(box, state, monkeypatch):
+async def test_share_links(box, state):
     maker, links = await new_caller(box, "member-owner"), {}
     old = await box.prepare("PUT", f"/{maker.bucket}/photos/file", body="old photo")
     for key, text in (
@@ -360,10 +404,7 @@ async def test_share_links(box, state, monkeypatch):
         ("private/file", "private text"),
     ):
         await box.prepare("PUT", f"/{maker.bucket}/{key}", body=text)
-    with monkeypatch.context() as patching:
-        if state == "expired":
-            earlier_ms = box.console.clock.now_ms() - 601_000
-            patching.setattr(type(box.console.clock), "now_ms", lambda _: earlier_ms)
+    with box.earlier(601 if state == "expired" else 0):
         for kind, key in LINKS.items():
             fields = {"kind": kind, "seconds": 600, "limitBytes": 100 if kind == "upload" else 0}
             fields["password"] = PASSWORD if state == "with a password" else ""

@@ -12,7 +12,7 @@ from garage_lite.web.console.dav.service import HANDLERS as DAV_METHODS
 from garage_lite.web.k2v.operations import OPERATIONS as K2V_ROUTES
 from garage_lite.web.s3.protocol.operations import OPERATIONS, Scope, find_operation
 from tests.rights.box import FROM_AFAR
-from tests.rights.callers import KEYS, LIMITED, new_caller
+from tests.rights.callers import KEYS, LIMITED, new_caller, policy
 from tests.rights.table import Row, check_rows, read_table
 from tests.web.console.dav.client import basic, digest
 
@@ -176,3 +176,13 @@ async def test_a_policy_must_allow_exactly_the_actions_of_a_row(box):
                 expected = {"denied": "refused"} | expected
             found = {name: row.outcome(await box.signed(keys[name], row)) for name in expected}
             assert found == expected, (row.name, action)
+
+
+async def test_under_a_maximum_retention_a_policy_cannot_allow_longer_locks(box):
+    caller, _ = await locking_caller(box, "stranger")
+    await caller.new_key(policy=policy("Allow", "s3:*"))
+    for limit, status in (({"days": 1}, 403), ({"remove": True}, 200)):
+        await caller.on_bucket("SetBucketMaxRetention", **limit)
+        for headers in (LOCKED, {"x-amz-object-lock-legal-hold": "ON"}):
+            row = Row("", "PUT", f"/{caller.bucket}/new", headers=headers)
+            assert (await box.signed(caller.key, row)).status == status, headers

@@ -3,7 +3,7 @@
 Every AWS operation is listed, implemented or not, so that a request never falls through to another
 operation (a policy probe to a listing, or `DELETE ?acl` to a deletion). Those without a handler
 return 501. Permissions are those of Garage 2.5: there is a list of reads and a list of writes, and
-everything else requires owner. An authorization matrix can be generated from these tables.
+everything else requires owner.
 """
 
 from __future__ import annotations
