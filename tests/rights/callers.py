@@ -117,6 +117,11 @@ def device(folder):
     return lambda c: c.console_key("/api/devices", name=folder, place=f"{c.bucket}/", reuse=True)
 
 
+async def device_from_admin(c):
+    fields = {"name": INSIDE, "account": c.account, "reuse": True}
+    c.key = Key.of(await c.box.ask(c.box.admin_cookie, "POST", "/api/devices", **fields))
+
+
 def drive(c):
     return c.console_key("/api/drives", name="laptop", place=f"{c.bucket}/")
 
@@ -184,6 +189,7 @@ LIMITED = {
     "member-denied-write": [*_OWNER, give("write", "DenyBucketAccount")],
     "member-denied-owner": [*_OWNER, give("owner", "DenyBucketAccount")],
     "device-of-denied": [*KEYS["device"], give("read", "DenyBucketAccount")],
+    "given-device-of-denied": [*_OWNER, device_from_admin, give("read", "DenyBucketAccount")],
     "drive-of-reader": [*PEOPLE["member-reader"], drive],
     "wide-key-of-reader": [*PEOPLE["member-reader"], own_key(policy=policy("Allow", "s3:*"))],
     "keeping-stranger": [key(**KEEPS)],

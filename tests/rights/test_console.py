@@ -212,19 +212,21 @@ async def test_a_deny_of_one_action_holds_in_the_console_a_drive_and_a_link(box)
     second = Caller(box, "", (await new_caller(box, "anonymous")).bucket_id, account=caller.account)
     await second.take([give("write")])
     values = {"files": files, "bucket": caller.bucket, "second": second.bucket_id}
-    values["link"] = urlsplit(link["url"]).path
+    values |= {"id": caller.bucket_id, "link": urlsplit(link["url"]).path}
 
     def send(row):
         if row.target.startswith("/dav/"):
             return box.send("admin", row, {"authorization": login})
-        return box.browse(caller.cookie, row) if files in row.target else box.signed(None, row)
+        if row.target.startswith(values["link"]):
+            return box.signed(None, row)
+        return box.browse(caller.cookie, row)
 
     for row in read_table("denials", ["member"]):
         for action in (*row.needs.split(), ""):
             folder = values["folder"] = box.new_name("folder")
             stored = await box.prepare("PUT", f"/{caller.bucket}/{folder}/file", body="secret")
             values["version"] = stored.headers["x-amz-version-id"]
-            resource = "arn:aws:s3:::*" + ("" if action.startswith("List") else "/file")
+            resource = "arn:aws:s3:::*" + ("/file" if "Object" in action else "")
             text = action and policy("Deny", f"s3:{action}", Resource=resource)
             await box.do("UpdateAccount", name=caller.account, policy=text)
             await check_rows([row], f"no-{action}" if action else "member", send, values)
