@@ -122,6 +122,16 @@ async def device_from_admin(c):
     c.key = Key.of(await c.box.ask(c.box.admin_cookie, "POST", "/api/devices", **fields))
 
 
+async def key_that_the_policy_names(c):
+    """A policy can name an account's key only before that key exists."""
+    c.key = Key(c.box.new_name("imported"), "s" * 40)
+    test = {"StringEquals": {"aws:userid": c.key.access_key}}
+    members = {"Principal": "*", "Resource": f"arn:aws:s3:::{c.bucket}*", "Condition": test}
+    await c.on_bucket("SetBucketPolicy", policy=policy("Allow", "s3:*", **members))
+    login = {"accessKeyId": c.key.access_key, "secretAccessKey": c.key.secret_key}
+    await c.box.do("ImportKey", account=c.account, **login)
+
+
 def drive(c):
     return c.console_key("/api/drives", name="laptop", place=f"{c.bucket}/")
 
@@ -192,6 +202,7 @@ LIMITED = {
     "given-device-of-denied": [*_OWNER, device_from_admin, give("read", "DenyBucketAccount")],
     "drive-of-reader": [*PEOPLE["member-reader"], drive],
     "wide-key-of-reader": [*PEOPLE["member-reader"], own_key(policy=policy("Allow", "s3:*"))],
+    "named-key-of-member": [account(), key_that_the_policy_names],
     "keeping-stranger": [key(**KEEPS)],
     "private-again": [*KEYS["public"], switch("SetBucketPublic", False)],
     "public-blocked": [*KEYS["public"], switch("SetBucketPublicAccessBlock")],
