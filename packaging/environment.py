@@ -31,12 +31,14 @@ NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 HELM = ROOT / "build" / "helm" / "bin" / "helm"
 GECKODRIVER = ROOT / "build" / "geckodriver" / "bin" / "geckodriver"
 RCLONE = ROOT / "build" / "rclone" / "bin" / "rclone"
+S3FS = ROOT / "build" / "s3fs" / "bin" / "s3fs"
 CONDA_PACKAGES = {
     MINIO_CLIENT: "minio-client",
     NEWEST_PYTHON: "python=3.15",
     HELM: "kubernetes-helm",
     GECKODRIVER: "geckodriver",
     RCLONE: "rclone>=1.73",
+    S3FS: "s3fs-fuse>=1.97",
 }
 """Programs that Debian 12 lacks or has in an old version, and their packages on conda-forge."""
 

@@ -114,7 +114,7 @@ REQUIREMENTS: Final = {
         libraries=("python3-boto3", "ruby-aws-sdk-s3"),
         applications=True,
         node_modules=True,
-        from_conda=(environment.MINIO_CLIENT, environment.RCLONE),
+        from_conda=(environment.MINIO_CLIENT, environment.RCLONE, environment.S3FS),
         # WebDAV clients, and the editors that save on their drives
         outside_selection=(
             *("cadaver", "davfs2", "procps", "vim", "libreoffice-writer", "python3-uno"),
@@ -271,7 +271,7 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
     """Install what these tiers or parts need, as far as this user can.
 
     CI's `selection` has no test of the applications from PyPI, which take minutes to install,
-    and none that runs Helm or Firefox.
+    and none that runs Helm, Firefox or a current s3fs.
     """
     needs = [REQUIREMENTS[name] for name in names]
     commands = dict(COMMON_COMMANDS)
@@ -286,7 +286,7 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
     if not selection and any(each.applications for each in needs):
         environment.ensure_applications()
     for program in (program for each in needs for program in each.from_conda):
-        if selection and program in (environment.HELM, environment.GECKODRIVER):
+        if selection and program in (environment.HELM, environment.GECKODRIVER, environment.S3FS):
             continue
         if not environment.ensure_from_conda(program):
             _report_missing(f"{environment.CONDA_PACKAGES[program]} is installed with micromamba")

@@ -1,119 +1,198 @@
-"""Tests that programs configured as the manual describes can store, read, list and delete."""
+"""Runs real programs with the settings of the manual and the console, with each kind of key."""
 
 from __future__ import annotations
 
 import contextlib
+import json
+import re
+import shlex
 import sqlite3
-import subprocess
-import time
+import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.clients.conftest import Run, Site, content, files_of
-from tests.clients.pages import ours, shown
+from environment import MINIO_CLIENT, S3FS
+from tests.clients.conftest import content, files_of
+from tests.clients.pages import PAGES, ours, shown
+from tests.clients.places import in_places, node, place, shell
 from tests.clients.programs import application, need_fuse
-from tests.support.process import client_environment
-from tests.support.requirements import require_programs
+from tests.support.process import CLIENT_PATH
+from tests.support.requirements import require_programs, unavailable
+
+__all__ = ["node", "place", "shell"]
 
 pytestmark = [pytest.mark.clients, pytest.mark.timeout(600)]
 
 MIB = 2**20
 
 
-def keys_of(s3: Any, bucket: str) -> list[str]:
-    return [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+def in_url(path):
+    return path.replace("%", "%25").replace("#", "%23")
 
 
+def path_with(program):
+    return f"{Path(program).parent}:{CLIENT_PATH}"
+
+
+@in_places("bucket", "device", "nested", "https")
 @pytest.mark.parametrize("version", ["1.60", "1.75"])
-def test_rclone(
-    run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_path: Path, version: str
-) -> None:
+def test_rclone(shell, place, tree, tmp_path, version):
     require_programs("rclone")
-    program = "rclone" if version == "1.60" else application("rclone")
-    assert run(program, "version").startswith(f"rclone v{version}")
-    config = tmp_path / "rclone.conf"
-    config.write_text(ours(shown("rclone", "ini"), site, {}))
-    (tree / "big").write_bytes(content(11 * MIB, 9))
-    commands = {f"rclone {verb} ": f"{program} {verb} " for verb in ("sync", "check")}
-    places = commands | {"~/Pictures": str(tree), "garage:photos": f"garage:{bucket}"}
-    settings = {"RCLONE_CONFIG": str(config), "RCLONE_S3_UPLOAD_CUTOFF": "5M"}
-    for seed in range(2):
-        (tree / "changed").write_bytes(content(5000, seed))
-        run("sh", "-ec", ours(shown("rclone", "sh"), site, places), **settings)
-    run(program, "copy", f"garage:{bucket}/pictures", tmp_path / "back", **settings)
-    assert files_of(tmp_path / "back") == files_of(tree)
-    run(program, "delete", f"garage:{bucket}", **settings)
-    assert keys_of(s3, bucket) == []
+    (config := tmp_path / "home/.config/rclone").mkdir(parents=True)
+    (config / "rclone.conf").write_text(place.snippet("rclone"))
+    path = CLIENT_PATH if version == "1.60" else path_with(application("rclone"))
+    settings = {"PATH": path, "RCLONE_S3_UPLOAD_CUTOFF": "5M"}
+    assert shell("rclone version", **settings).startswith(f"rclone v{version}")
+    places = {"~/Pictures": str(tree), "photos/pictures": place.path}
+    script = ours(shown("rclone", "sh"), place.site, places)
+    shell(script, **settings)
+    (tree / "small.txt").write_text("changed")
+    expected = files_of(tree)
+    (tree / "deep/big.bin").unlink()  # Freeing space on the computer must not delete the copy.
+    shell(script, **settings)
+    assert place.files() == set(expected)
+    remote = f"garage:{place.path}"
+    shell(f'rclone copy "{remote}" back; rclone purge "{remote}/deep"', **settings)
+    assert files_of(tmp_path / "back") == expected
+    shell(f'rclone delete "{remote}"', **settings)
+    assert place.files() == set()
 
 
-def test_restic(run: Run, site: Site, bucket: str, tree: Path) -> None:
+@in_places("bucket")
+def test_rclone_purge_destroys_versions_and_delete_keeps_them(shell, place, tmp_path):
+    (tmp_path / "config").write_text(place.snippet("rclone"))
+    s3, bucket = place.owner, place.bucket
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    for verb in ("delete", "purge"):
+        s3.put_object(Bucket=bucket, Key=f"{verb}/a")
+        shell(f"{application('rclone')} --config config {verb} garage:{bucket}/{verb}")
+    versions = s3.list_object_versions(Bucket=bucket)["Versions"]
+    assert (place.files(), [each["Key"] for each in versions]) == (set(), ["delete/a"])
+
+
+@in_places("bucket", "nested", "symbols", "https")
+def test_aws(shell, place, tmp_path):
+    require_programs("aws")
+    (tmp_path / "photo.jpg").write_bytes(content(9 * MIB))
+    assert f"{9 * MIB} photo.jpg" in shell(place.snippet("aws"))
+    assert place.files() == {"photo.jpg"}
+
+
+@in_places("device")
+def test_aws_by_the_page(shell, place, tmp_path):
+    require_programs("aws")
+    (tmp_path / "photo.jpg").write_bytes(b"photo")
+    shell(ours(shown("aws-cli", "sh"), place.site, {"photos": place.path}))
+    assert place.files() == {"photo.jpg"}
+
+
+@in_places("bucket", "device", "symbols")
+def test_restic(shell, place, tree, tmp_path):
     require_programs("restic")
-    places = {"/backups/": f"/{bucket}/", "/home": str(tree)}
-    set_up, back_up = shown("restic", "sh"), shown("restic", "sh", 1)
-    run("sh", "-ec", ours(set_up + back_up + "echo more > /home/more\n" + back_up, site, places))
+    set_up = ours(shown("restic", "sh"), place.site, {"/backups/": f'/"{in_url(place.path)}"/'})
+    back_up = ours(shown("restic", "sh", 1), place.site, {"$HOME": str(tree)})
+    other = "restic backup --host other --time '2025-01-01 {}:00:00' tree\n"
+    others = "".join(other.format(hour) for hour in (10, 11, 12))
+    restore = "restic restore latest --target back; restic snapshots --json --host other"
+    output = shell(f"{set_up}{others}{back_up}echo more > tree/more\n{back_up}{restore}")
+    assert len(json.loads(output.splitlines()[-1])) == 3, "another computer keeps its backups"
+    assert files_of(tmp_path / "back" / tree.relative_to("/")) == files_of(tree)
 
 
-def test_s3fs(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> None:
-    need_fuse("s3fs")
-    point = tmp_path / "mount"
-    point.mkdir()
-    places = {"s3fs photos": f"s3fs {bucket}", "/mnt/photos": str(point)}
-    run("sh", "-ec", ours(shown("s3fs", "sh"), site, places))
+@in_places("nested", "symbols", "https")
+def test_restic_by_the_console(shell, place):
+    require_programs("restic")
+    shell(place.snippet("restic"))
+    assert "laptop/config" in place.files()
+
+
+@pytest.mark.parametrize(
+    ("place", "is_current"),
+    [("bucket", False), ("bucket", True), ("plain", True)],
+    indirect=["place"],
+)
+def test_s3fs(shell, place, tmp_path, is_current):
+    need_fuse(str(S3FS) if is_current else "s3fs")
+    (earlier := tmp_path / "home/.passwd-s3fs").write_text("another:key\n")
+    earlier.chmod(0o600)
+    place.owner.put_object(Bucket=place.bucket, Key=f"{place.prefix}2026/b", Body=b"b")
+    for_device = re.findall(r"`(s3fs -o .*?)`", (PAGES / "s3fs.md").read_text())[0]
+    command = for_device if place.prefix else "s3fs photos"
+    places = {"s3fs photos": command, "photos": place.bucket}
+    path = path_with(S3FS) if is_current else CLIENT_PATH
+    point = tmp_path / "home/garage"
+    place.owner.put_object(Bucket=place.bucket, Key=f"{place.prefix}empty/")
     try:
-        assert point.is_mount()
-        (point / "a").write_bytes(content(3 * MIB))
-        assert s3.head_object(Bucket=bucket, Key="a")["ContentLength"] == 3 * MIB
-        assert (point / "a").read_bytes() == content(3 * MIB)
+        # s3fs 1.97 repeats a failed first request forever, in the background.
+        shell("ulimit -t 20\n" + ours(shown("s3fs", "sh"), place.site, places), PATH=path)
+        assert (point / "empty").is_dir()
+        (point / "new").write_bytes(content(3 * MIB))
+        (point / "new").rename(point / "a")
+        assert place.files() == {"a", "2026/b"}
+        assert files_of(point) == {"a": content(3 * MIB), "2026/b": b"b"}
     finally:
-        run("fusermount3", "-u", point)
+        shell(f"fusermount3 -uz {point}")
+    assert earlier.read_text() == "another:key\n"
 
 
-def test_duplicity(run: Run, site: Site, s3: Any, bucket: str, tree: Path, tmp_path: Path) -> None:
-    require_programs("duplicity")
-    places = {"s3://backups/": f"s3://{bucket}/", "/home": str(tree)}
-    script = ours(shown("duplicity", "sh"), site, places)
-    run("sh", "-ec", script)
+@in_places("device")
+def test_s3fs_with_a_refused_key_fails_visibly(shell, place):
+    need_fuse("s3fs")
+    with pytest.raises(AssertionError, match=r"is not a mountpoint|mountpoint: "):
+        shell("ulimit -t 20\n" + ours(shown("s3fs", "sh"), place.site, {}))
+
+
+@in_places("bucket", "nested", "symbols")
+def test_duplicity(shell, place, tree, tmp_path):
+    """The home folder, with duplicity's cache, is in the backup. zsh is the shell of macOS."""
+    require_programs("duplicity", "zsh")
+    tree = tree.rename(tmp_path / "home/tree")
+    places = {"s3://backups/": f"s3://{in_url(place.path)}/"}
+    script = ours(shown("duplicity", "sh"), place.site, places)
+    shell(script)
     (tree / "added").write_bytes(content(3 * MIB, 4))
-    run("sh", "-ec", script)  # an incremental backup
-    settings = script[: script.index("duplicity ")]
-    # Restore without the archive cache, as on a new machine.
-    restore = f"{settings}duplicity $S3 restore $TARGET {tmp_path}/back"
-    (tmp_path / "other").mkdir()
-    run("sh", "-ec", f"cp ~/.duplicity-passphrase {tmp_path}/other")
-    run("sh", "-ec", restore, HOME=str(tmp_path / "other"))
-    assert files_of(tmp_path / "back") == files_of(tree)
+    shell(script, "zsh")
+    assert any(name.startswith("laptop/duplicity-inc.") for name in place.files())
+    # Restore without the cache, as on a new machine.
+    shell("mkdir other; cp ~/.duplicity-passphrase other")
+    settings = script[: script.index("\nduplicity ")]
+    shell(f"{settings}\n{shown('duplicity', 'sh', 1)}", HOME=str(tmp_path / "other"))
+    assert files_of(tmp_path / "restored/tree") == files_of(tree)
 
 
-def test_litestream(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> None:
-    program = application("litestream")
-    database, config = tmp_path / "app.db", tmp_path / "litestream.yml"
-    places = {"/var/lib/app/app.db": str(database), "bucket: databases": f"bucket: {bucket}"}
-    config.write_text(ours(shown("litestream", "yaml"), site, places))
-    with contextlib.closing(sqlite3.connect(database)) as connection:
-        connection.execute("PRAGMA journal_mode = wal")
-        connection.execute("CREATE TABLE t (body BLOB)")
-        connection.commit()
-        words = [program, "replicate", "-config", str(config), "-exec", "sleep 4"]
-        environment = client_environment(tmp_path, site.endpoint, site.key)
-        with (tmp_path / "log").open("wb") as log:
-            process = subprocess.Popen(words, env=environment, stdout=log, stderr=log)
-        try:
-            for seed in range(20):
-                connection.execute("INSERT INTO t VALUES (?)", (content(50_000, seed),))
-                connection.commit()
-                time.sleep(0.1)
-            assert process.wait(60) == 0, (tmp_path / "log").read_text()
-        finally:
-            process.kill()
-            process.wait()
-    assert keys_of(s3, bucket), (tmp_path / "log").read_text()
-    back = tmp_path / "back.db"
-    run(program, "restore", "-config", config, "-o", back, database)
-    with contextlib.closing(sqlite3.connect(back)) as connection:
+WRITER = """
+import glob, pathlib, sqlite3, time
+while not glob.glob(".app.db-litestream/ltx/0/*.ltx"):
+    time.sleep(0.1)
+connection = sqlite3.connect("app.db", isolation_level=None)
+for number in range(20):
+    if number == 19:
+        pathlib.Path("asleep").touch()
+    connection.execute("INSERT INTO t VALUES (?)", (bytes([number]) * 50_000,))
+    time.sleep(0.1)
+"""
+
+
+@in_places("bucket", "device", "nested", "asleep")
+def test_litestream(shell, place, tmp_path):
+    path = path_with(application("litestream"))
+    database = {"/var/lib/app/app.db": str(tmp_path / "app.db")}
+    places = {"databases": place.bucket, "path: app": f"path: {place.prefix}app"}
+    (tmp_path / "config").write_text(
+        ours(shown("litestream", "yaml"), place.site, database | places)
+    )
+    (tmp_path / "writer.py").write_text(WRITER)
+    with contextlib.closing(sqlite3.connect(tmp_path / "app.db")) as connection:
+        connection.executescript("PRAGMA journal_mode = wal; CREATE TABLE t (body BLOB)")
+    places = {"/var/lib/app": str(tmp_path), "/etc/litestream.yml": "config"}
+    replicate, restore = ours(shown("litestream", "sh"), place.site, places).splitlines()
+    shell(f"{replicate} -exec '{sys.executable} writer.py'\n{restore}", PATH=path)
+    assert place.files()
+    assert (tmp_path / "restored.db").stat().st_mode & 0o077 == 0
+    with contextlib.closing(sqlite3.connect(tmp_path / "restored.db")) as connection:
         bodies = [row[0] for row in connection.execute("SELECT body FROM t ORDER BY rowid")]
-    assert bodies == [content(50_000, seed) for seed in range(20)]
+    assert bodies == [bytes([number]) * 50_000 for number in range(20)]
 
 
 PYARROW = """
@@ -129,9 +208,45 @@ lake.delete_dir_contents("lake")
 """
 
 
-def test_pyarrow(run: Run, site: Site, s3: Any, bucket: str, tmp_path: Path) -> None:
-    script = tmp_path / "script.py"
-    text = shown("pyarrow", "python") + PYARROW
-    script.write_text(ours(text, site, {'"lake': f'"{bucket}'}))
-    assert run(application("python"), script) == "2\n"
-    assert keys_of(s3, bucket) == []
+@in_places("bucket", "device", "nested", "asleep")
+def test_pyarrow(shell, place, tmp_path):
+    text = ours(shown("pyarrow", "python") + PYARROW, place.site, {'"lake': f'"{place.path}'})
+    (tmp_path / "script.py").write_text(text)
+    assert shell(f"{application('python')} script.py") == "2\n"
+    assert place.files() == set()
+
+
+def test_mc(shell, place, tree, tmp_path):
+    if not MINIO_CLIENT.exists():
+        unavailable("mc is installed only with micromamba")
+    key, remote = place.site.key, shlex.quote(f"box/{place.path}")
+    script = f"""
+        mc alias set box {place.site.endpoint} {key.access_key} {key.secret_key}
+        mc ls {remote}
+        mc mirror tree {remote}
+        mc cp tree/small.txt {remote}
+        mc mirror {remote} back
+        mc rm --recursive --force {remote}/
+    """
+    shell(script, PATH=path_with(MINIO_CLIENT))
+    assert files_of(tmp_path / "back") == files_of(tree)
+    assert place.files() == set()
+
+
+def test_s3cmd(shell, place, tree, tmp_path):
+    require_programs("s3cmd")
+    site, remote = place.site, shlex.quote(f"s3://{place.path}/")
+    (tmp_path / "home/.s3cfg").write_text(
+        f"[default]\naccess_key = {site.key.access_key}\nsecret_key = {site.key.secret_key}\n"
+        f"host_base = {site.host}\nhost_bucket = {site.host}\nuse_https = False\n"
+    )
+    script = f"""
+        s3cmd ls {remote}
+        s3cmd sync --multipart-chunk-size-mb=5 tree/ {remote}
+        s3cmd sync {remote} back/
+        s3cmd mv {remote}small.txt {remote}moved
+        s3cmd del --recursive --force {remote}
+    """
+    shell(script)
+    assert files_of(tmp_path / "back") == files_of(tree)
+    assert place.files() == set()

@@ -127,7 +127,7 @@ def test_snippets_for_a_folder_keep_its_name_as_text_and_generate_a_password(tmp
 
     assert run("aws", "a")[1] == f"s3://laptop/{prefix}"
     first, again, other = (run("restic", home) for home in "aab")
-    assert first[1] == f"s3:http://box:3900/laptop/{prefix}laptop"
+    assert first[1] == "s3:http://box:3900/laptop/Paul%27s%20%24%28exit%201%29%20files/laptop"
     assert first == again != other
     assert (tmp_path / "a/.restic-password").stat().st_mode & 0o777 == 0o600
 

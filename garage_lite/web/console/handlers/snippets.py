@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 from typing import Final
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from garage_lite.web.admin import manual
 
@@ -114,7 +114,7 @@ def snippets(access: BucketAccess) -> list[Snippet]:
             continue
         text = _filled_in(page, bucket, access)
         if access.prefix:
-            folder = shlex.quote(f"/{access.prefix}laptop")
+            folder = quote(f"/{access.prefix}laptop")  # restic reads its repository as a URL
             text = text.replace("/laptop\n", f"{folder}\n")
         found.append(Snippet(page, title, text, f"applications/{page}"))
     return [*found, _cyberduck(access)]
@@ -149,7 +149,8 @@ def _escaped(page: str, value: str) -> str:
 
 
 def _aws(access: BucketAccess) -> Snippet:
-    place = shlex.quote(f"s3://{access.path}")
+    # Without the option, older versions ignore the variable and send the file to Amazon.
+    place = shlex.quote(f"s3://{access.path}") + ' --endpoint-url "$AWS_ENDPOINT_URL"'
     text = (
         f"export AWS_ACCESS_KEY_ID={shlex.quote(access.key_id)}\n"
         f"export AWS_SECRET_ACCESS_KEY={shlex.quote(access.secret)}\n"
@@ -158,11 +159,14 @@ def _aws(access: BucketAccess) -> Snippet:
         f"aws s3 cp photo.jpg {place}\n"
         f"aws s3 ls {place}"
     )
-    return Snippet("aws", "AWS CLI", text)
+    return Snippet("aws", "AWS CLI", text, "applications/aws-cli")
 
 
 def _cyberduck(access: BucketAccess) -> Snippet:
+    scheme = "" if access.is_secure else "HTTP, "
     text = (
+        f"Preferences > Profiles: S3 ({scheme}Deprecated path style requests)\n"
+        "Preferences > Connection > Timeout: 60\n"
         f"Server: {access.host}\nPort: {access.port}\nAccess Key ID: {access.key_id}\n"
         f"Secret Access Key: {access.secret}\nPath: /{access.path.rstrip('/')}"
     )
