@@ -157,13 +157,8 @@ async def end_logins(
 
 
 @changes(ops.DeleteAccount, password=True)
-async def delete_account(
-    context: AdminContext, request: DeleteAccountRequest, authorize: Authorize
-) -> None:
-    account = context.accounts.find(request["name"])
-    if account.is_admin:
-        await authorize(_FULL_ACCESS)
-    await context.accounts.delete(account)
+async def delete_account(context: AdminContext, request: DeleteAccountRequest) -> None:
+    await context.accounts.delete(context.accounts.find(request["name"]))
 
 
 @changes(ops.AllowBucketAccount, password=False)
