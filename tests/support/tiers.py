@@ -336,6 +336,7 @@ SELECTION: Final = (
     # applications: CI installs those from Debian and conda-forge, but not those from PyPI
     "tests/clients/test_rclone_devices.py::test_rclone_finds_the_folder_and_copies_to_it[Debian]",
     "tests/clients/test_rclone_devices.py::test_rclone_finds_the_folder_and_copies_to_it[conda-forge]",
+    "tests/clients/test_mastodon.py",
     "tests/clients/test_programs.py",
     "tests/clients/test_reverse_proxies.py::test_keys_arrive_unchanged",
     "tests/clients/test_webdav.py::test_litmus",
