@@ -45,6 +45,12 @@ def test_every_aws_command_names_the_node(endpoint):
     assert [f"--endpoint-url {endpoint}" in each for each in commands] == [True, True]
 
 
+def test_every_aws_command_in_the_manual_names_the_node():
+    manual = "\n".join(page.read_text() for page in PAGES.parent.rglob("*.md"))
+    commands = re.findall(r"^aws (?!configure).*", manual, re.M)
+    assert commands and [each for each in commands if "--endpoint-url" not in each] == []
+
+
 @pytest.mark.parametrize("page", sorted(PAGES.glob("*.md")), ids=lambda page: page.stem)
 def test_a_page_ends_with_what_it_was_checked_against(page):
     last = page.read_text().split("\n\n")[-1]
