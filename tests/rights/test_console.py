@@ -194,6 +194,11 @@ async def test_what_a_person_may_do(box, foreign, name):
         if row.target == "/api/endpoints/sites":
             with patch.object(type(box.console.node.admin), "domain", domain):
                 return await box.browse(caller.cookie, row)
+        if row.target.startswith("/api/devices"):  # No device gets a folder in a website.
+            await website(caller, enabled=False)
+            reply = await box.browse(caller.cookie, row)
+            await website(caller)
+            return reply
         await box.jobs_ended()  # A running job would be in the way of the next one.
         return await box.browse(caller.cookie, row)
 
@@ -441,6 +446,31 @@ SITES = {
     "against a Deny": [website, deny_everyone],
     "with a private ACL": [website, switch("SetBucketObjectAcls"), private_acl],
 }
+
+
+def publish_phone(caller):
+    folder = f"arn:aws:s3:::{caller.bucket}/Phone/*"
+    text = policy("Allow", "s3:GetObject", Principal="*", Resource=folder)
+    return caller.on_bucket("SetBucketPolicy", policy=text)
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_offered", "status"),
+    [
+        ([website], False, 400),
+        ([website, switch("SetBucketObjectAcls")], False, 400),
+        ([switch("SetBucketPublic")], False, 400),
+        ([publish_phone], True, 400),
+        ([switch("SetBucketObjectAcls")], True, 200),
+        (SITES["turned off"], True, 200),
+    ],
+)
+async def test_a_device_gets_no_folder_that_visitors_can_read(box, steps, is_offered, status):
+    caller = await new_caller(box, "member-writer")
+    await caller.take(steps)
+    assert bool(await box.ask(caller.cookie, "GET", "/api/devices")) == is_offered
+    row = Row("", "POST", "/api/devices", body='{"name": "Phone"}')
+    assert (await box.browse(caller.cookie, row)).status == status
 
 
 @pytest.mark.parametrize("state", SITES)

@@ -20,7 +20,7 @@ from urllib.parse import quote
 from aiohttp import EMPTY_PAYLOAD, web
 
 from garage_lite.core.errors import KeyAlreadyExists
-from garage_lite.core.model.access.actions import DELETE_OBJECT, PUT_OBJECT
+from garage_lite.core.model.access.actions import DELETE_OBJECT, GET_OBJECT, PUT_OBJECT
 from garage_lite.core.model.access.parser import ARN
 from garage_lite.core.model.access.presets import device_policy
 from garage_lite.core.model.accounts import CREATOR
@@ -29,7 +29,7 @@ from garage_lite.core.store.catalog.names import key_id_start, typed_text
 from garage_lite.core.store.files.effects import devices_at
 from garage_lite.core.store.files.folder_names import checked_text
 from garage_lite.core.store.files.principal import Kind, Principal
-from garage_lite.core.store.files.rights import not_yours
+from garage_lite.core.store.files.rights import Rights, not_yours
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.tasks import yielding
@@ -88,13 +88,19 @@ async def _folders(ctx: RequestContext, owner: str) -> dict[str, Files]:
     return found
 
 
+def _is_public(files: Files, folder: str) -> bool:
+    visitor = Principal(Kind.VISITOR, None)
+    rights = Rights(files.rights.catalog, files.rights.clock, visitor, files.bucket)
+    return rights.may(GET_OBJECT, f"{folder}photo.jpg".encode())
+
+
 async def _places(ctx: RequestContext, name: object) -> dict[str, Files]:
-    """Return the folders that a person can write and a policy can name."""
+    """Return the private folders that a person can write and a policy can name."""
     return {
         path: files
         async for path, files in yielding((await _folders(ctx, _owner(ctx, name))).items(), 20)
         if files.rights.may(PUT_OBJECT, path.partition("/")[2].encode())
-        if not _WILDCARD.search(path)
+        if not _WILDCARD.search(path) and not _is_public(files, path.partition("/")[2])
     }
 
 
@@ -115,6 +121,8 @@ async def connect(ctx: RequestContext) -> web.StreamResponse:
     files, (alias, _, parent) = places[path], path.partition("/")
     folder = (await files.folder_names().uploaded(parent, name)).folder
     ctx.audited["folder"], marker = f"{alias}/{folder}", checked_text(folder).encode()
+    if _is_public(files, folder):
+        raise bad_request(ctx.t("devices.no_place"))
     listing, bucket = files.store.listing, files.bucket
     if not fields.get("reuse") and (
         devices_at(admin.catalog, bucket, Selection.of_keys([marker]))
