@@ -226,7 +226,8 @@ def test_mc(shell, place, tree, tmp_path):
         mc mirror tree {remote}
         mc cp tree/small.txt {remote}
         mc mirror {remote} back
-        mc rm --recursive --force {remote}/
+        mc find {remote} | grep small.txt
+        mc rm --recursive --force {remote}
     """
     shell(script, PATH=path_with(MINIO_CLIENT))
     assert files_of(tmp_path / "back") == files_of(tree)
@@ -244,6 +245,7 @@ def test_s3cmd(shell, place, tree, tmp_path):
         s3cmd ls {remote}
         s3cmd sync --multipart-chunk-size-mb=5 tree/ {remote}
         s3cmd sync {remote} back/
+        s3cmd ls --recursive {shlex.quote(f"s3://{place.path}")} | grep small.txt
         s3cmd mv {remote}small.txt {remote}moved
         s3cmd del --recursive --force {remote}
     """

@@ -1,8 +1,8 @@
 """Shows a key that was given a folder the way to that folder, as WebDAV does.
 
 Applications look at a folder's name and at its parents before they use it. A policy can't allow
-that without revealing the other names in those parents. The answers therefore come from the key's
-rights, and never from the stored objects.
+that without revealing the other names in those parents. What they show therefore comes from the
+key's rights, and never from the stored objects.
 """
 
 from __future__ import annotations

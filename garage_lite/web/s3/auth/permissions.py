@@ -175,16 +175,26 @@ def check_access(request: S3Request, bucket: Bucket, key_id: str, granted: bool)
             _check_missing_prefix(facts, action)
     elif action == GET_OBJECT and (may_list_key(facts) or _names_own_folder(facts)):
         request.checks_object = True  # A missing object is reported as missing.
-    elif name in _SHOWS_FOLDERS and request.query.get("delimiter") == "/":
-        prefix = request.query.get("prefix", "")
-        request.shown_folders = toward_own(request, _authority(facts), action, prefix)
-        if not request.shown_folders:
+    elif name in _SHOWS_FOLDERS:
+        if not _narrow_listing(facts, action):
             raise error
     elif name == "GetObjectAcl" and request.access_key.is_device and may_list_key(facts):
         # An ACL names other keys. s3cmd asks for it before a copy, and goes on only after a 501.
         raise S3Error("NotImplemented", "ACLs are not available with a device's key.")
     elif name != "HeadBucket" or not _may_head_by_preset(facts):
         raise error
+
+
+def _narrow_listing(facts: RequestFacts, action: str) -> bool:
+    """Limit a refused listing to the requester's own folders. Return whether that worked."""
+    request, prefix = facts.request, facts.request.query.get("prefix", "")
+    if not (way := toward_own(request, _authority(facts), action, prefix)):
+        return False
+    if request.query.get("delimiter") == "/":
+        request.shown_folders = way
+        return True
+    request.query["prefix"] = f"{prefix}/"  # mc and s3cmd send a folder's name as it was typed.
+    return refusal(facts) is None
 
 
 def _check_missing_prefix(facts: RequestFacts, action: str) -> None:

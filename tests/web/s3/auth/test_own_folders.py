@@ -1,6 +1,7 @@
 """A key that was given a folder finds the way to it, and learns nothing else above it."""
 
 import json
+import re
 from urllib.parse import quote, urlencode
 
 import pytest
@@ -106,6 +107,20 @@ async def test_a_listing_shows_the_way_and_nothing_else(m, caller):
         for delimiter in ("", "a", "//"):
             assert await listing(m, key, kind, prefix="Kids/", delimiter=delimiter) == 403
     assert await m.status(key, "GET", f"/{BUCKET}", "delimiter=%2F&uploads=") == 403
+
+
+async def test_a_recursive_listing_of_the_folders_name_has_only_that_folder(m):
+    key = await m.keys.create("recursive", policy=device(statements("PC/")))
+    for name in ("PC", "PC-2/a", "PC/deep/a", "PCs"):
+        await m.call("PUT", f"/{BUCKET}/{name}", body=b"x")
+    for query in ("prefix=PC", "list-type=2&prefix=PC", "prefix=PC&versions="):
+        answer = await m.call("GET", f"/{BUCKET}", query, key=key)
+        assert re.findall(b"<Key>(.*?)</Key>", answer.body) == [b"PC/deep/a"]
+    for caller in (*GIVEN, *HAND_WRITTEN):
+        found = await listing(m, m.callers[caller], prefix=OWN[:-1], delimiter="")
+        assert found == (([], None) if caller in GIVEN else 403)
+        for prefix in ("", "Kids/Finn", OWN[:-2]):
+            assert await listing(m, m.callers[caller], prefix=prefix, delimiter="") == 403
 
 
 @pytest.mark.parametrize("caller", GIVEN)
