@@ -155,7 +155,8 @@ def prepare(shell, page):
         (shell.node.directory / "minio-iam-info.zip").write_bytes(users)
     if page == "object-lock.md":
         upload = "aws s3api put-object --bucket backups --key disk.img --body token.txt"
-        return {"aws s3api put-object-retention": f"{upload}\naws s3api put-object-retention"}
+        lock = 'aws --endpoint-url "$AWS_ENDPOINT_URL" s3api put-object-retention'
+        return {lock: f"{upload}\n{lock}"}
     if page == "install.md":
         s3.delete_object(Bucket="photos", Key="cat.jpeg")
         s3.delete_bucket(Bucket="photos")
@@ -193,7 +194,7 @@ def test_objects_leave_an_exposed_key(shell):
     exposed = key_file.read_text().splitlines()[-1]
     shell.run(example("encryption.md", "cluster-key rotate"))
     for _ in range(2):
-        shell.run(example("encryption.md", "aws s3 cp"))
+        shell.run(example("encryption.md", "s3 cp"))
     node.stop()
     key_file.write_text(key_file.read_text().replace(f"{exposed}\n", ""))
     node.start()

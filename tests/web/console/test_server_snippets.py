@@ -81,7 +81,7 @@ def test_synapse(access):
 PEERTUBE_SECTIONS = (
     # PeerTube 8.2.3
     *("streaming_playlists", "web_videos", "user_exports", "original_video_files", "captions"),
-    # config/default.yaml at commit 5257649e, after 8.3.1. PeerTube exits if a bucket is missing.
+    # The release notes of 9.0.0 add these. PeerTube exits if a bucket is missing.
     *("avatars", "thumbnails", "storyboards", "torrents", "uploads", "staging", "cache"),
     "redundancy",
 )
