@@ -194,7 +194,7 @@ def _narrow_listing(facts: RequestFacts, action: str) -> bool:
         request.shown_folders = way
         return True
     request.query["prefix"] = f"{prefix}/"  # mc and s3cmd send a folder's name as it was typed.
-    return refusal(facts) is None
+    return request.access_key.is_device and refusal(facts) is None
 
 
 def _check_missing_prefix(facts: RequestFacts, action: str) -> None:

@@ -18,7 +18,8 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 ARN = f"arn:aws:s3:::{BUCKET}"
 OWN = "Kids/Finn/Phone/"
 OTHERS = ("Kids/", "Kids/Finn", "Kids/Finn/Phone 2/a", "Kids/Finn/Phone.txt", "Kids/Mia/a", "Tax/a")
-GIVEN = ("device", "members-device", "members-drive", "member", "preset")
+DEVICES = ("device", "members-device", "members-drive")
+GIVEN = (*DEVICES, "member", "preset")
 HAND_WRITTEN = ("key-policy", "account-policy", "narrowed-member", "bucket-policy")
 LISTINGS = {
     "list-type=1": ("ListBucketResult", "marker", "NextMarker"),
@@ -118,7 +119,7 @@ async def test_a_recursive_listing_of_the_folders_name_has_only_that_folder(m):
         assert re.findall(b"<Key>(.*?)</Key>", answer.body) == [b"PC/deep/a"]
     for caller in (*GIVEN, *HAND_WRITTEN):
         found = await listing(m, m.callers[caller], prefix=OWN[:-1], delimiter="")
-        assert found == (([], None) if caller in GIVEN else 403)
+        assert found == (([], None) if caller in DEVICES else 403)
         for prefix in ("", "Kids/Finn", OWN[:-2]):
             assert await listing(m, m.callers[caller], prefix=prefix, delimiter="") == 403
 
