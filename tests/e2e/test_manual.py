@@ -177,7 +177,7 @@ def preview_going_back(page, then):
     page.set_viewport_size(VIEWPORT | {"height": 760})
     shoot(page, "restore")
     page.set_viewport_size(VIEWPORT)
-    press(page, "Close")
+    page.get_by_role("dialog").get_by_text("Close", exact=True).click()
 
 
 def restore_from_the_backup(page):

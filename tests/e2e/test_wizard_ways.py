@@ -188,7 +188,7 @@ def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: A
         page.get_by_role("radio", name="Website").check()
         page.get_by_role("button", name="Create bucket").click()
         page.get_by_text("Mastodon", exact=True).click()
-        expect(page.get_by_text("with your own domain").locator("visible=true")).to_have_count(1)
+        expect(page.get_by_text("with a host name that").locator("visible=true")).to_have_count(1)
         page.get_by_role("button", name="Finish").click()
         page.get_by_role("link", name="Open the console").click()
         page.get_by_role("link", name="Bucket settings").click()
