@@ -270,7 +270,7 @@ def test_the_console_updates_and_the_release_still_reads_everything(node, progra
     node.install(programs / NAME)
     node.start()
     node.check()
-    node.cli("troubles")
+    node.wait_until_untroubled()
     node.stop()
 
 

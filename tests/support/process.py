@@ -203,6 +203,14 @@ class NodeProcess:
         assert done.returncode == 0, f"{' '.join(words)}: {done.stdout}{done.stderr}"
         return done.stdout
 
+    def wait_until_untroubled(self) -> None:
+        """Wait until `troubles` succeeds. It fails while a started node still checks its data."""
+        command = [*self._command(), "troubles"]
+        until(
+            lambda: subprocess.run(command, capture_output=True, timeout=30).returncode == 0,
+            log=lambda: self.cli("troubles"),
+        )
+
     def _admin_connection(self) -> http.client.HTTPConnection:
         return http.client.HTTPConnection("127.0.0.1", self.admin_port, timeout=ANSWER_SECONDS_MAX)
 
