@@ -194,7 +194,7 @@ async def test_what_a_person_may_do(box, foreign, name):
         if row.target == "/api/endpoints/sites":
             with patch.object(type(box.console.node.admin), "domain", domain):
                 return await box.browse(caller.cookie, row)
-        if row.target.startswith("/api/devices"):  # No device gets a folder in a website.
+        if row.target.startswith(("/api/devices", "/api/drives")):  # These refuse a website.
             await website(caller, enabled=False)
             reply = await box.browse(caller.cookie, row)
             await website(caller)
@@ -471,6 +471,8 @@ async def test_a_device_gets_no_folder_that_visitors_can_read(box, steps, is_off
     assert bool(await box.ask(caller.cookie, "GET", "/api/devices")) == is_offered
     row = Row("", "POST", "/api/devices", body='{"name": "Phone"}')
     assert (await box.browse(caller.cookie, row)).status == status
+    drive = Row("", "POST", "/api/drives", body=f'{{"name": "PC", "place": "{caller.bucket}/"}}')
+    assert (await box.browse(caller.cookie, drive)).status == (200 if is_offered else 400)
 
 
 @pytest.mark.parametrize("state", SITES)

@@ -145,11 +145,16 @@ def _deletes_for_good(files: Files, folder: str) -> bool:
 async def _drive_places(ctx: RequestContext, owner: str) -> dict[str, bool]:
     """Return what a drive can open, and whether its deletions can be undone. The first is the
     default. That is not everything for an administrator, who can open others' private spaces."""
+    folders = await _folders(ctx, owner)
     is_safe = {
         path: not _deletes_for_good(files, path.partition("/")[2])
-        async for path, files in yielding((await _folders(ctx, owner)).items(), 20)
+        async for path, files in yielding(folders.items(), 20)
     }
-    named = {path: value for path, value in is_safe.items() if not _WILDCARD.search(path)}
+    named = {
+        path: is_safe[path]
+        async for path, files in yielding(folders.items(), 20)
+        if not _WILDCARD.search(path) and not _is_public(files, path.partition("/")[2])
+    }
     if not (owner and is_safe and (account := ctx.node.admin.catalog.account(owner))):
         return named
     everywhere = {_EVERYWHERE: all(is_safe.values())}
