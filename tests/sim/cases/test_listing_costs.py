@@ -110,7 +110,7 @@ REFUSED = {
     *("GetBlockInfo", "GetCurrentAdminTokenInfo", "GetImport", "GetWorkerInfo", "InspectObject"),
     *("GetDynamicDns", "GetHttpsStatus", "ListClusterInvitations", "ListFriends"),
     *("PreviewBucketPurge", "auto-update status", "block info 1", "domain status"),
-    *("dynamic-dns status", "friend list"),
+    *("dynamic-dns status", "friend list", "PreviewBackupRestore"),
     "/api/search",  # It reads the files of each bucket, and stops at a time limit.
 }
 """What fails here, because it needs a service, an appliance or an entry that the test lacks."""
