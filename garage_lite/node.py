@@ -387,7 +387,7 @@ def _start_keyring(
 
 
 def _may_have_blind_writers(features: FeatureGate, peers: Peers) -> bool:
-    """Return whether a node of release 1225d80 may be coordinating writes."""
+    """Return whether a node of 0.1.0 (data format 1) may be coordinating writes."""
     return features.may_have_level_0() or (isinstance(peers, Mesh) and peers.is_connecting())
 
 

@@ -13,13 +13,13 @@ or a bucket job.
 Unknown fields are kept. A record that has some is an instance of a subclass that holds them, which
 `dataclasses.replace` and `_replace` preserve. It is equal to the same record without them.
 
-A `CodedText` is stored as its English text. Released readers have no place for its code, but they
-ignore the first of two JSON members with the same name. `dumps` therefore begins with a second
+A `CodedText` is stored as its English text. Versions up to 0.3.0 have no place for its code, but
+they ignore the first of two JSON members with the same name. `dumps` therefore begins with a second
 member of the first name, which has the codes:
 
     {"id": {"No space.": {"messageCode": "full", "values": {}}}, "id": "ab12", "error": "No space."}
 
-If a release rewrites the file, the text is plain again.
+If one of them rewrites the file, the text is plain again.
 """
 
 from __future__ import annotations

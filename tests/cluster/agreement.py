@@ -111,8 +111,9 @@ def _wait_for_blocks(node: NodeProcess, all_due_at: float, wait: Wait) -> None:
     """Wait until the node has all blocks that it has references to.
 
     A missing block is always in the resync queue, but so is one that waits for its deletion. The
-    health report tells them apart in a sample of the queue. For a longer queue, and in release
-    1225d80, which has no such report, each queued fetch must have had its turn without an error.
+    health report tells them apart in a sample of the queue. For a longer queue, and in
+    0.1.0 (data format 1), which has no such report, each queued fetch must have had its turn
+    without an error.
     """
 
     def has_tried_all() -> bool:

@@ -1,4 +1,4 @@
-"""The blind write of release 1225d80, as a model of an older coordinator in a rolling upgrade.
+"""The blind write of 0.1.0 (data format 1), as a model of its coordinator in a rolling upgrade.
 
 Today's coordinators do not write like this, but today's replicas, acceptors and proposers must work
 with those that do. tests/release/ runs the real program.

@@ -323,7 +323,7 @@ class World:
         operation.end, operation.ok = self.now, ok
 
     def blind(self, node: int, kind: str) -> None:
-        """Start a write by a coordinator of release 1225d80, which reads nothing first."""
+        """Start a write by a coordinator of 0.1.0 (data format 1), which reads nothing first."""
         operation = self.begin(kind)
         version = self._version(operation, self.clock(node))
         row = version_row(version)

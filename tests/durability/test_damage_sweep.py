@@ -58,7 +58,7 @@ FILES = {
 }
 PACK_KINDS = {"backup-data": Kind.DATA, "backup-metadata": Kind.METADATA}
 REDUNDANCY = {"sstable-without-parity": PARITY_FILES, "manifest-without-copy": MANIFEST_COPY}
-"""The files to remove first, because the data of release ee5fa55e does not have them."""
+"""The files to remove first, because the data of 0.1.0 (data format 2) does not have them."""
 DAMAGES = ("bit", "page", "truncation", "deletion")
 MORE_PLACES = {"wal": 2, "sstable": 2, "sstable-without-parity": 4, "pack": 2}
 """On a single node, where the place decides what is lost."""

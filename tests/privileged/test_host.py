@@ -56,7 +56,7 @@ def test_booting_does_not_wait_for_an_unplugged_wifi_adapter(tmp_path):
     system, unit = LocalSystem(), "wpa_supplicant@wlan0.service"
     system.replace(f"{tmp_path}/lib/systemd/system/wpa_supplicant@.service", SUPPLICANT_UNIT)
     systemctl = ("systemctl", f"--root={tmp_path}")
-    assert system.run(*systemctl, "enable", unit).status == 0  # as release 1225d80 did
+    assert system.run(*systemctl, "enable", unit).status == 0  # as 0.1.0 (data format 1) did
 
     for path, text in box.files.items():
         system.replace(f"{tmp_path}{path}", text)

@@ -14,7 +14,7 @@ from garage_lite.core.limits import GIB, KIB, MIB, TIB
 from garage_lite.core.workers.runtime.variables import BANDWIDTHS, NO_LIMIT, NUMBERS
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS
-from tests.release.archives import RELEASES
+from tests.release.archives import RELEASES, version_of
 from tests.support import reference
 
 ROOT = Path(__file__).parents[2]
@@ -176,9 +176,18 @@ def test_files_that_are_named_exist() -> None:
     assert found > 20 and not missing
 
 
+def test_the_commits_of_releases_are_listed_once():
+    listed = section(EVERYTHING["docs/formats.md"], "Releases")
+    versions = {commit: name.split()[0] for name, commit in rows(listed)}
+    assert versions == {commit: version_of(commit) for commit in RELEASES}
+    for name, text in (EVERYTHING | {"garage_lite/": CODE}).items():
+        assert not [commit for commit in RELEASES if commit in text.replace(listed, "")], name
+
+
 def test_older_releases_are_named_in_one_section():
     older = section(PAGES["updating.md"], "Older releases")
-    release = rf"(?<![\d.])(?!{re.escape(__version__)})0\.\d\.0\b(?!\.\d)|{'|'.join(RELEASES)}"
+    commits = section(EVERYTHING["docs/formats.md"], "Releases")
+    release = rf"(?<![\d.])(?!{re.escape(__version__)})0\.\d\.0\b(?!\.\d)"
     assert re.search(release, older)
     for name, text in EVERYTHING.items():
-        assert not re.findall(release, text.replace(older, "")), name
+        assert not re.findall(release, text.replace(older, "").replace(commits, "")), name

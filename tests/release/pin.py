@@ -4,7 +4,8 @@
 
 Run this in a checkout whose `garage_lite/` is that of COMMIT. It writes `pinned/COMMIT/`, which
 the tests pick up. Never edit or regenerate the files of a published release. Then raise
-`__version__`, because the updater refuses a version that is installed already.
+`__version__`, because the updater refuses a version that is installed already. Add the release to
+the table in docs/formats.md.
 
     version.txt                      the version that it reports
     other *.txt                      the interface, one name per line (see interface.py)

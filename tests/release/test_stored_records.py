@@ -1,4 +1,4 @@
-"""A new field in any stored record harms neither the last release nor a rollback to this one."""
+"""A new field in any stored record harms neither version 0.3.0 nor a rollback to this version."""
 
 import ast
 import dataclasses

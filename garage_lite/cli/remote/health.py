@@ -40,7 +40,7 @@ LANGUAGE = "en"
 
 
 async def with_details(api: Api, operation: Operation[ProblemParameters, Response]) -> Response:
-    """List the problems or the events, also those of kinds that released commands do not get."""
+    """List the problems or the events, including kinds that commands up to 0.3.0 do not get."""
     try:
         return await api.call(operation({"details": True}))
     except UnknownFields:  # the refusal of 0.3.0 and older

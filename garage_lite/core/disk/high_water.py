@@ -5,7 +5,7 @@ A node keeps a high-water mark in `metadata_dir` and in each data directory:
     garage-lite-position = store id (16) | sequence (8) | has stopped (1) | CRC-32 (4) | copy (4)
                            | epoch (8) | CRC-32 of the first three fields and the epoch (4)
 
-`copy` repeats the CRC. Release cd694862 neither reads nor writes it, so it shows which release
+`copy` repeats the CRC. Version 0.2.0 neither reads nor writes it, so it shows which release
 wrote the mark last.
 
 Only the mark in `metadata_dir` has an epoch. Releases up to 0.3.0 leave it as it is, so its CRC
@@ -99,7 +99,7 @@ def write_mark(
 
 
 def is_from_older_release(files: Files, directory: str) -> bool:
-    """Return whether release cd694862 wrote the mark last. Raises OSError."""
+    """Return whether version 0.2.0 wrote the mark last. Raises OSError."""
     size = _FIELDS.size + _CRC_BYTES
     content = read_whole(files, f"{directory}/{POSITION_NAME}", size + _CRC_BYTES) or b""
     is_intact = content[:size] == _with_crc(content[: _FIELDS.size])

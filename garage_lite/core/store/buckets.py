@@ -551,7 +551,8 @@ class Buckets:
             if "lifecycle" in settings and (period := shortest_period(bucket.lifecycle.value)):
                 removed_ms = self._clock.now_ms() - period[0] * DAY_MS
                 if removed_ms > max(bucket.created_ms, bucket.documents.get(EMPTIED) or 0):
-                    with suppress(NotAllowedHere):  # The first release can't read documents.
+                    # Version 0.1.0 (data format 1) can't read documents.
+                    with suppress(NotAllowedHere):
                         self.require_features(EMPTIED, removed_ms)
                         changed = with_stored(changed, EMPTIED, removed_ms, stamp)
             if MAX_RETENTION.name in settings:

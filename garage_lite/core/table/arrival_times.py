@@ -1,7 +1,7 @@
 """Records when the versions of recently written keys arrived at this replica. Pure.
 
-This serves only coordinators of release 1225d80 during a rolling upgrade. They write small objects
-blindly, without reading the newest timestamp, and ask for these times with `rows/first`.
+This serves only coordinators of 0.1.0 (data format 1) during a rolling upgrade. They write small
+objects blindly, without reading the newest timestamp, and ask for these times with `rows/first`.
 
 A blind write may arrive after a write with a higher timestamp. Both keep their timestamps unless
 the higher one had completed before the blind write began. The replica must therefore know what it

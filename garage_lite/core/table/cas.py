@@ -7,8 +7,8 @@ value from a quorum and gets a higher one (`plain_timestamp`). A conditional wri
 newest version that a quorum knows. Its timestamp is the successor of the newest known one, not a
 clock reading, so no write that it did not see can be ordered between the two.
 
-Blind writes of release 1225d80. During a rolling upgrade, an older coordinator stamps a small write
-from its clock without reading. If a quorum does not receive it on time (`is_late`), that
+Blind writes of 0.1.0 (data format 1). During a rolling upgrade, an older coordinator stamps a small
+write from its clock without reading. If a quorum does not receive it on time (`is_late`), that
 coordinator runs a Paxos round, and stamps the write again unless its order is final. A decision
 must not lose the version that it was based on in this way. If that version does not have
 `order_final`, the chosen proposal therefore sets the flag and leaves a note for the writer. A

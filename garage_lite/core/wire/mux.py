@@ -370,7 +370,8 @@ def unpack_payload(message: Buffer) -> Any:
 
 
 def pack_error(code: str, message: str, status: int = 0) -> bytes:
-    """Encode an error, truncated to fit in one chunk. Released nodes ignore the message's code."""
+    """Encode an error, truncated to fit in one chunk. Releases up to 0.3.0 ignore the message's
+    code."""
     fields = [code[:64], message[:1000], status]
     packed = pack_payload([*fields, code_json(shortened(message, 1000))])
     return packed if len(packed) <= CHUNK_BYTES_MAX else pack_payload(fields)

@@ -189,7 +189,7 @@ class GuestFiles:
     async def put(self, name: str, size: int, pieces: AsyncIterator[Buffer]) -> None:
         """The guest has encrypted the file, and a restore must not need the host's key as well."""
         bucket = await self._node.catalog.confirmed_bucket(self.bucket.id)
-        if encrypts_by_default(bucket):  # Release cd694862 applied the default of new buckets.
+        if encrypts_by_default(bucket):  # Version 0.2.0 applied the default of new buckets.
             await self._node.buckets.configure(self.bucket.id, {ENCRYPTION: None})
         await self._node.objects.put(PutRequest(self.bucket, name.encode(), _Body(size, pieces)))
 

@@ -33,7 +33,7 @@ REMOVE: Final = "friend/remove"
 LIST: Final = "friend/list"
 HISTORY: Final = "friend/history"
 DAMAGED: Final = "friend/damaged"
-"""Release cd694862 does not know this call."""
+"""Version 0.2.0 does not know this call."""
 
 EXPIRED: Final = "InvitationExpired"
 USED: Final = "InvitationUsed"

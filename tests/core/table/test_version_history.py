@@ -73,9 +73,10 @@ def writes(draw: st.DrawFn, number: int) -> list[ObjectVersion]:
       Only null versions are stopped, and only once, so replacements form no chains.
     - Versioning is never switched off again, so no replacement has `Supersedes.ALL`.
 
-    A writer replaces an attempt only if no replica has stored it (`was_stored`). The first release
-    did not check that, so the attempt may arrive too. It is left out if its replacement supersedes
-    nothing, because only other replicas can restore what the attempt has removed.
+    A writer replaces an attempt only if no replica has stored it (`was_stored`). Version
+    0.1.0 (data format 1) did not check that, so the attempt may arrive too. It is left out if its
+    replacement supersedes nothing, because only other replicas can restore what the attempt has
+    removed.
     """
     kind = draw(st.sampled_from([*[VersionKind.INLINE] * 2, VersionKind.DELETE_MARKER]))
     supersedes = draw(st.sampled_from([*[Supersedes.NONE] * 2, *Supersedes]))

@@ -15,7 +15,7 @@ from garage_lite.core.wire.hello import Hello, read_hello
 
 A, B, C = (NodeId(bytes([number]) * 32) for number in (1, 2, 3))
 RELEASED_HELLO = {"boot": bytes(16), "serial": 1, "addresses": [], "port": 3901, "facts": {}}
-"""A hello as release 1225d80 sends it."""
+"""A hello as 0.1.0 (data format 1) sends it."""
 
 
 def test_released_levels_do_not_change() -> None:

@@ -21,7 +21,7 @@ def damage(host, data, folder=FOLDER):
 
 
 async def commit_once(repository, writer, root):
-    """Replaces `commit_generations`, to write a backup as release cd694862 did."""
+    """Replaces `commit_generations`, to write a backup as version 0.2.0 did."""
     await writer.write_index()
     await repository.commit(root)
 

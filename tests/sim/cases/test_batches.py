@@ -74,7 +74,7 @@ def fewest_copies(nodes):
 
 
 def ignore_tickets(patching, services=None):
-    """Make replicas sync each block by itself, as the released versions do."""
+    """Make replicas sync each block by itself, as version 0.1.0 does."""
     keep = BlockService.keep
 
     def older(self, *arguments, verify):

@@ -75,7 +75,7 @@ class Scene:
         await self.at(number, lambda node: node.buckets.set_versioning(self.before.id, state))
 
     async def enable_without_flush(self, number: int) -> None:
-        """Enable versioning as a node of release 1225d80 does, which needs only a quorum."""
+        """Enable versioning as a node of 0.1.0 (data format 1) does, which needs only a quorum."""
         state = Versioning.ENABLED
         await self.at(number, lambda node: set_versioning(node.tables, None, self.before.id, state))
 

@@ -93,7 +93,7 @@ def writes(node, bucket):
 
 
 def ignore_newest_only(monkeypatch):
-    """Make replicas respond to the timestamp read like those of release 1225d80."""
+    """Make replicas respond to the timestamp read like those of 0.1.0 (data format 1)."""
     read = RowService._read
 
     def released(self, op, *arguments):

@@ -1,7 +1,7 @@
 """Simulates nodes of a newer version, whose messages have fields that the other nodes do not know.
 
 The workload upgrades the nodes one by one while clients make conditional and unconditional writes.
-`writing_blindly` simulates the coordinators of release 1225d80.
+`writing_blindly` simulates the coordinators of 0.1.0 (data format 1).
 """
 
 from __future__ import annotations

@@ -55,8 +55,9 @@ class BucketFlush:
     async def flush(self, bucket: BucketId, rows: Sequence[Update]) -> Failures:
         """Store `rows` like `push`, and then spread every row that a replica has of the bucket.
 
-        A replica that a layout change adds meanwhile is included. A replica of release 1225d80 only
-        responds to the others, so its undecided proposals are not settled.
+        A replica that a layout change adds meanwhile is included. A replica of
+        0.1.0 (data format 1) only responds to the others, so its undecided proposals are not
+        settled.
         """
         while True:
             nodes = self._replicas(bucket)

@@ -162,8 +162,8 @@ class LossTracker:
         """Record what the startup has found.
 
         `older` says why the metadata is out of date, and `reached` how far the newer metadata got.
-        `was_repaired` means that a doctor has repaired it at some time. That of release ee5fa55e
-        did not restore references.
+        `was_repaired` means that a doctor has repaired it at some time. The doctor of
+        0.1.0 (data format 2) did not restore references.
         """
         if was_repaired and self._is_first_run:
             self.due |= set(FollowUp) - {FollowUp.RELEASE_BLOCKS}

@@ -491,7 +491,8 @@ class QuorumTables:
         """Nothing is repaired or settled, because a writer needs only an upper bound."""
         start = in_bucket(Table.OBJECT, bucket_of(prefixes[0]))
         responses = await self._responses(start, ReadOp.NAMED, start, prefixes, [], True)
-        # A replica of release 1225d80 leaves out objects with many versions or undecided rows.
+        # A replica of 0.1.0 (data format 1) leaves out objects with many versions or undecided
+        # rows.
         omitted = sorted({object_prefix_of(key) for one in responses for key in one.undecided})
         reads = (self._responses(one, ReadOp.VERSIONS, one, None, b"", 0) for one in omitted)
         for more in await asyncio.gather(*reads) if omitted else ():

@@ -21,9 +21,9 @@ because its sender may not know all replicas. All input from peers is validated 
       summary, which has segments; see core/table/listing/summary.py and `pack_segments`.
     rows/first: [layout version, [row key, ...], microseconds] -> bool       see `was_first`
 
-Only coordinators of release 1225d80 use the late rows and `rows/first`. They write small objects
-blindly, and rely on both to order those writes during a rolling upgrade. Their replicas ignore the
-last argument of NAMED, and respond with whole rows.
+Only coordinators of 0.1.0 (data format 1) use the late rows and `rows/first`. They write small
+objects blindly, and rely on both to order those writes during a rolling upgrade. Their replicas
+ignore the last argument of NAMED, and respond with whole rows.
 """
 
 from __future__ import annotations

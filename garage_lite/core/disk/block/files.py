@@ -1,4 +1,4 @@
-"""The blocks that have a file each: data format 1, as release 1225d80 stored them.
+"""The blocks that have a file each, as 0.1.0 (data format 1) stored them.
 
 `core/disk/pack/store.py` looks here for a block that is not in a pack. Every read is verified
 against the hash in the name. A file that does not match is quarantined (renamed to `.corrupted`).

@@ -1,4 +1,4 @@
-"""Moves the blocks that have a file each, as release 1225d80 stored them, into packs.
+"""Moves the blocks that have a file each, as 0.1.0 (data format 1) stored them, into packs.
 
 The job keeps no state: the files that are left are its queue, so it continues after a restart.
 Files in read-only directories, and quarantined or unreadable ones, stay where they are. The job
@@ -166,7 +166,8 @@ class ConversionWorker:
                 return
             number, copies = found
             leaf = number + 1
-            if not copies and directory.writable:  # Release 1225d80 kept the empty directories.
+            # Version 0.1.0 (data format 1) kept the empty directories.
+            if not copies and directory.writable:
                 job = partial(single.remove_from_leaf, directory, number)
                 await self._blocks.packs.run(job, directory)
             for copy in copies:

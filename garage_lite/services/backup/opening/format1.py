@@ -1,5 +1,4 @@
-"""Reads the backup folders of format 1, which version 0.1.0 and its successors wrote, and converts
-them in place.
+"""Reads the backup folders of format 1, which version 0.1.0 wrote, and converts them in place.
 
     garage-lite-backup         the index, and the same again in garage-lite-backup.copy
     blocks/ab/HASH             a piece that holds one block of object data

@@ -78,7 +78,7 @@ async def pair_with(
         match unseal(agreed.key, b"B", _bytes(reply, "sealed")):
             case {"error": None, "name": str() as name}:
                 return name[:253]
-            case {"error": None}:  # release 1225d80
+            case {"error": None}:  # 0.1.0 (data format 1)
                 return str(identity.get("hostname", ""))[:253]
             case {"error": str() as error, **more}:
                 why = shortened(restored(error, more.get("errorCode")), 500)

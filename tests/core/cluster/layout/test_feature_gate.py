@@ -31,7 +31,7 @@ GATEWAY = NodeRole("zone", None)
 
 
 class ReleasedHello(Hello):
-    """A hello with exactly the fields that release 1225d80 sends."""
+    """A hello with exactly the fields that 0.1.0 (data format 1) sends."""
 
     def to_wire(self) -> dict[str, Any]:
         fields = super().to_wire()

@@ -88,7 +88,7 @@ def test_small_packs_are_merged_once(count):
 
 
 def test_small_packs_without_a_request_are_found_after_a_start(monkeypatch):
-    """Release ee5fa55e left them so."""
+    """Version 0.1.0 (data format 2) left them so."""
 
     async def scenario():
         node = await with_small_packs(6)

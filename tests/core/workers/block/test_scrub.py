@@ -382,7 +382,8 @@ def test_files_that_have_vanished_come_back(at_once: int, monkeypatch: pytest.Mo
 @pytest.mark.parametrize("block_format", ["packs"], indirect=True)
 @pytest.mark.parametrize("is_resumed", [False, True])
 def test_packs_are_read_from_start_to_end(is_resumed: bool, monkeypatch) -> None:
-    """A run that release ee5fa55e began has a position among the hashes, so it reads them all."""
+    """A run that 0.1.0 (data format 2) began has a position among the hashes, so it reads
+    them all."""
 
     async def scenario() -> None:
         node = await filled(TWO)

@@ -276,7 +276,7 @@ async def test_single_files_are_missed_even_if_all_of_them_vanish(was_checked):
         for _ in range(2):
             assert (await check_as_stored(node)).checked == 6
     else:
-        await node.state.set(WALK_STATE, None)  # as release 1225d80 leaves it
+        await node.state.set(WALK_STATE, None)  # as 0.1.0 (data format 1) leaves it
     await node.close()
     for path in paths:
         node.disk.remove(path)

@@ -1,4 +1,4 @@
-"""Converts a folder of format 1, as release ee5fa55e wrote it, with an interruption."""
+"""Converts a folder of backup format 1, as version 0.1.0 wrote it, with an interruption."""
 
 import asyncio
 import errno
