@@ -9,6 +9,7 @@ join           `node join`
 recovery       `recovery-kit create` and `recovery-kit restore`
 backup         `backup create`, `list`, `verify` and `restore`
 backup_*       the commands of the schedule, and the input and output of all `backup` commands
+friend         the `friend` commands
 cluster_key    the `cluster-key` commands
 export         `export`
 doctor         offline check and repair of a stopped node

@@ -14,6 +14,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     block_lists    block-list pages, part lists, pending data and block references
     uploads        multipart uploads and their parts
     buckets        buckets, aliases and the phases of bucket deletion
+    guests         the buckets that store the backups of friends
     counters       usage counters of a bucket
     quotas         what counts against a bucket's quotas
     access_keys    S3 access keys

@@ -1,4 +1,4 @@
-"""The file service. The console, drives, links and jobs act on files only through it."""
+"""The file service. The console, drives, links and folder jobs act on files only through it."""
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@ layout.
 
     resync           fetches missing blocks, and deletes or hands off surplus ones
     bulk_fetch       fetches many missing blocks in the order of the peers' packs
+    fetch_gate       keeps the node from downloading blocks that it can't store
     reclaim          deletes unreferenced blocks early if space is short
     packs            scans, seals and compacts pack files
     convert          moves blocks that have a file each into packs

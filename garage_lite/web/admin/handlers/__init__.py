@@ -11,6 +11,8 @@ know how a request arrived.
     node              node information, snapshots and repairs
     workers           background workers and their variables
     blocks            resync errors, block references and purging
+    disks             a node's disks, and acknowledging that one is failing
+    disk_jobs         the jobs that empty a data disk
     health            health, past events and current problems
     health_reports    each node's own report, and the cluster's state derived from them
     health_probes     collects the node's current state for core/health

@@ -14,5 +14,6 @@ bucket            the first bucket; on request, encryption or an application's p
 connect           step 3: offers a backup; application settings and a test
 pairing_server    sets the machine up without these pages, when another node's console adds it
 backup_choice     restore from a backup: choose the backup
+backup_opening    restore from a backup: its passphrase and generation
 restore           restore from a backup: target, progress and result
 """

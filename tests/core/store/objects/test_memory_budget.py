@@ -218,7 +218,7 @@ async def test_uploads_that_only_wait_for_each_other_go_on_at_once(tmp_path: Pat
 
 
 async def test_all_stalled_reservations_are_reclaimed_at_once() -> None:
-    """Regression test: paused videos were reclaimed only four times a second, blocking everyone."""
+    """If paused videos were reclaimed one at a time, they would hold up all other requests."""
     budget = MemoryBudget(100, reclaim_after_s=60)
 
     def viewer() -> Reservation:

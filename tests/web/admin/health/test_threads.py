@@ -1,7 +1,7 @@
 """Tests that code that queries the disks in a thread touches no other node state from that thread.
 
 A node's rows, peers and layout belong to the event loop and have no locks. Even reading the
-metadata store's status sorts the newest rows, which once lost rows during a concurrent write.
+metadata store's status sorts the newest rows, which can lose rows during a concurrent write.
 """
 
 from __future__ import annotations
