@@ -81,6 +81,7 @@ def new_session(
         timeout=aiohttp.ClientTimeout(total=seconds, sock_read=stall_s),
         headers={"User-Agent": f"garage-lite/{__version__}", **(headers or {})},
         cookie_jar=aiohttp.DummyCookieJar(),
+        requote_redirect_url=False,  # A redirect may lead to a signed URL.
         middlewares=(partial(_send, route),),
         **options,
     )

@@ -28,7 +28,6 @@ class UrlStream:
             route=environment_route,
             headers={"Accept-Encoding": "identity"},
             auto_decompress=False,
-            requote_redirect_url=False,
         )
         await stack.enter_async_context(session)
         shown = without_secrets(self._url)
