@@ -160,13 +160,13 @@ def _build(arguments: argparse.Namespace) -> Path:
     return build.image(product, name=name) if is_image else product
 
 
-def write_checksums(directory: Path) -> None:
-    """Write SHA256SUMS for all files in the directory, and remove its outdated signature."""
+def write_checksums(directory: Path, *, without: str = "") -> None:
+    """Write SHA256SUMS for the files in the directory, and remove its outdated signature."""
     (directory / "SHA256SUMS.asc").unlink(missing_ok=True)
     lines = [
         f"{inventory.sha256(path)}  {path.name}\n"
         for path in sorted(directory.iterdir())
-        if path.is_file() and path.name != "SHA256SUMS"
+        if path.is_file() and path.name not in ("SHA256SUMS", without)
     ]
     (directory / "SHA256SUMS").write_text("".join(lines))
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import http.client
 import json
 import shutil
+import tempfile
 import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
@@ -98,6 +99,22 @@ def parse(place: str, content: bytes) -> Published | None:
         return Published(place, header, read_feed(content, [keys_of(first)]), members)
     except (UpdateRefused, ValueError, TypeError, KeyError) as error:
         raise SystemExit(f"{MANIFEST_NAME} in {place} can't be used: {error}") from None
+
+
+def fetch_list(place: str) -> bytes:
+    with tempfile.TemporaryDirectory() as directory:
+        fetch(place, MANIFEST_NAME, file := Path(directory, MANIFEST_NAME))
+        return file.read_bytes()
+
+
+def read_published(place: str) -> Published:
+    """Exits unless the place has the list of a whole release."""
+    if (published := parse(place, fetch_list(place))) is None:
+        raise SystemExit(
+            f"{place} has a plain list, which can't be renewed: `sign` its products again, or use"
+            " `sign-release`"
+        )
+    return published
 
 
 def read_previous(place: str, content: bytes, keys: Keys) -> Published | None:

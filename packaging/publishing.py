@@ -22,14 +22,16 @@ from builders import freezing, inventory, repository, security
 from builders.architectures import ARCHITECTURES, Architecture
 from builders.publisher import Publisher
 from builders.steps import Step
+from checks import boardtest
 from image import boards, imager
 
 WORK: Final = freezing.BUILD / "release"
+LIST: Final = "garage-lite.update"
 BUILD_RECORD: Final = "build.json"
-"""Tells the signing step the version and the public keys of an unsigned release."""
+"""Tells the signing step the version, the address and the public keys of an unsigned release."""
 _NOT_BUILT_IN: Final = re.compile(
     r"\tpackaging/(checks/.*|results\.md|"
-    r"(bootstrap|check|feeds|release|selftest|testrun|watch)\.py)$"
+    r"(bootstrap|check|feeds|github.*|release|selftest|testrun|watch)\.py)$"
 )
 
 
@@ -58,7 +60,7 @@ def source_digest() -> str:
 
 
 def build_products(names: Sequence[str], publisher: Publisher) -> list[Path]:
-    """Build what is missing for these architectures.
+    """Build and self-test what is missing for these architectures.
 
     Returns their files, and those of other architectures that were built from the same inputs.
     """
@@ -73,7 +75,7 @@ def build_products(names: Sequence[str], publisher: Publisher) -> list[Path]:
 def _products(
     arch: Architecture, publisher: Publisher, inputs: list[str], *, may_build: bool
 ) -> list[Path]:
-    def ensure(step: Step, make: Callable[[build.Build], Path]) -> bool:
+    def ensure(step: Step, make: Callable[[build.Build], object]) -> bool:
         def run(target: Path) -> None:
             make(build.Build(arch, publisher, target))
             if source_digest() != inputs[0]:
@@ -95,6 +97,9 @@ def _products(
         return []
     (package,) = programs.directory.glob("*.deb")
     files = programs.files()
+    tested = Step(WORK / f"{arch.debian}-selftest", [inventory.sha256(file) for file in files])
+    if not ensure(tested, lambda _: boardtest.try_programs(arch.debian, package)):
+        return []
     for name in (name for name, of in boards.IMAGES.items() if of == arch.debian):
         image = Step(WORK / f"{name}-image", [*inputs, inventory.sha256(package)])
         if not ensure(image, functools.partial(build.Build.image, package=package, name=name)):
@@ -115,8 +120,8 @@ def require_replaceable(output: Path) -> None:
     if not output.is_dir() or output.is_mount():
         raise SystemExit(f"{output} can't be replaced: choose a new folder")
     others = {path.name for path in output.iterdir()}
-    if "SHA256SUMS" in others and others & {"garage-lite.update", BUILD_RECORD}:
-        others -= {"SHA256SUMS", "SHA256SUMS.asc", "apt"}
+    if "SHA256SUMS" in others and others & {LIST, BUILD_RECORD}:
+        others -= {"SHA256SUMS", "SHA256SUMS.asc", "apt", LIST}
         others -= set((output / "SHA256SUMS").read_text().split())
     if others:
         raise SystemExit(f"{output} would be replaced, but it holds {min(others)}")
@@ -137,15 +142,18 @@ def replacing(output: Path) -> Iterator[Path]:
 
 
 def complete(folder: Path, publisher: Publisher, apt_keys: str) -> None:
-    """Add the source, the unsigned apt repository, Imager's catalogue and the build's record."""
+    """Add everything to a folder of products that does not need a secret key."""
     name = f"garage-lite-{freezing.version()}"
     source = folder / f"{name}.tar.gz"
     environment.run(["git", "archive", f"--prefix={name}/", f"--output={source}", "HEAD"])
     repository.build_unsigned(folder, folder / "apt", apt_keys)
+    shutil.copy(folder / "apt" / repository.KEYRING, folder)
+    shutil.copy(environment.ROOT / "packaging" / "selftest.py", folder)
     if any(boards.image_name(image) in imager.DEVICES for image in folder.glob("*.img.xz")):
         imager.write(folder, publisher.url, datetime.datetime.now(datetime.UTC).date())
     keys = {"everyday": publisher.update_key, "offline": publisher.second_key}
-    (folder / BUILD_RECORD).write_text(json.dumps({"version": freezing.version(), "keys": keys}))
+    record = {"version": freezing.version(), "url": publisher.url, "keys": keys}
+    (folder / BUILD_RECORD).write_text(json.dumps(record))
 
 
 def require_unsigned(folder: Path) -> None:

@@ -9,7 +9,8 @@
     python3 packaging/release.py watch URL
     python3 packaging/release.py sign --key release.key dist/garage-lite-0.5.0-amd64
 
-`make` is `build` and `sign-release` in one. Only building needs root.
+`make` is `build` and `sign-release` in one. Only building needs root. It runs the self-test of each
+program. github.py calls this module to publish on GitHub.
 
 Signing writes `<file>.update` beside each product, which contains it, and `garage-lite.update`,
 which lists all of them. A single-file program also gets `<file>.no-way-back.update`, for the
@@ -166,14 +167,14 @@ def make_release(arguments: argparse.Namespace) -> Path:
     """Check the inputs, build and sign everything, and return the folder to publish."""
     from garage_lite.updates.feed import Keys
 
-    key = _read_key(arguments.key)
+    key = read_key(arguments.key)
     if arguments.second_key == bytes(key).hex():
         raise SystemExit("--second-key is the secret of --key: give another key's public half")
     settings = publisher.from_options(bytes(key.verify_key).hex(), arguments)
     output: Path = arguments.output.resolve()
     publishing.require_replaceable(output)
     if not (arguments.previous or arguments.first):
-        if (output / "garage-lite.update").exists():
+        if (output / publishing.LIST).exists():
             arguments.previous = str(output)
         else:
             environment.say("This counts as the first release. If it is not, give --previous.")
@@ -189,7 +190,7 @@ def build_release(arguments: argparse.Namespace) -> Path:
     settings = publisher.from_options(arguments.update_key, arguments)
     output: Path = arguments.output.resolve()
     publishing.require_replaceable(output)
-    if (output / "garage-lite.update").exists():
+    if (output / publishing.LIST).exists():
         raise SystemExit(f"{output} holds a signed release: choose another folder")
     with _built(output, arguments, settings, arguments.apt_key) as folder:
         build.write_checksums(folder)
@@ -233,18 +234,17 @@ def _plan(arguments: argparse.Namespace, keys: Keys) -> feeds.Plan:
     """Check the options of signing against the previous release."""
     import feeds
     from garage_lite.core.errors import UpdateRefused
-    from garage_lite.updates.manifest import MANIFEST_NAME, version_key
+    from garage_lite.updates.manifest import version_key
 
     try:
         version_key(arguments.since or FIRST_VERSION)
     except UpdateRefused as error:
         raise SystemExit(f"--since: {error}") from None
-    secrets = [_read_key(file) for file in (arguments.key, arguments.offline_key) if file]
+    secrets = [read_key(file) for file in (arguments.key, arguments.offline_key) if file]
     previous = None
     if arguments.previous:
-        with tempfile.TemporaryDirectory() as directory:
-            feeds.fetch(arguments.previous, MANIFEST_NAME, file := Path(directory, MANIFEST_NAME))
-            previous = feeds.read_previous(arguments.previous, file.read_bytes(), keys)
+        content = feeds.fetch_list(arguments.previous)
+        previous = feeds.read_previous(arguments.previous, content, keys)
     since = feeds.checked_since(previous, freezing.version(), arguments.since)
     return feeds.plan(previous, freezing.version(), keys, secrets)._replace(since=since)
 
@@ -252,8 +252,9 @@ def _plan(arguments: argparse.Namespace, keys: Keys) -> feeds.Plan:
 def _sign_folder(folder: Path, arguments: argparse.Namespace, plan: feeds.Plan) -> None:
     import feeds
 
+    url = json.loads((folder / publishing.BUILD_RECORD).read_text())["url"]
     (folder / publishing.BUILD_RECORD).unlink()
-    key, version, now_s = _read_key(arguments.key), freezing.version(), int(time.time())
+    key, version, now_s = read_key(arguments.key), freezing.version(), int(time.time())
     signer = arguments.key if plan.signer == feeds.public(key) else arguments.offline_key
     files = [
         file
@@ -266,8 +267,10 @@ def _sign_folder(folder: Path, arguments: argparse.Namespace, plan: feeds.Plan) 
     kept = feeds.write(folder, plan, key, now_s, arguments.valid_days)
     earlier = feeds.copy_kept(folder, arguments.previous, kept)
     repository.sign_suite(folder / "apt", arguments.gpg_key, now_s, arguments.valid_days)
-    download_page.write(folder, version, earlier)
-    build.write_checksums(folder)
+    download_page.write(folder, version, url, earlier)
+    # GitHub can't replace several files at once, so a renewal there must change only the list.
+    is_on_github = url.endswith(publisher.GITHUB_PATH)
+    build.write_checksums(folder, without=publishing.LIST if is_on_github else "")
     repository.sign(folder / "SHA256SUMS", *arguments.gpg_key)
 
 
@@ -278,17 +281,14 @@ def renew_release(arguments: argparse.Namespace) -> Path:
     from garage_lite.updates.manifest import MANIFEST_NAME
 
     folder: Path = arguments.folder
-    key, signers, now_s = _read_key(arguments.key), arguments.gpg_key, int(time.time())
+    key, signers, now_s = read_key(arguments.key), arguments.gpg_key, int(time.time())
     repository.require_key(*signers)
     suite = Path("apt", "dists", repository.SUITE)
     with tempfile.TemporaryDirectory() as directory:
         new = Path(directory)
         (new / suite).mkdir(parents=True)
-        for name in (MANIFEST_NAME, f"apt/{repository.KEYRING}"):
-            feeds.fetch(str(folder), name, new / name)
-        published = feeds.parse(str(folder), (new / MANIFEST_NAME).read_bytes())
-        if published is None:
-            raise SystemExit(f"the list in {folder} is a plain one: `sign` its products again")
+        published = feeds.read_published(str(folder))
+        feeds.fetch(str(folder / "apt"), repository.KEYRING, new / "apt" / repository.KEYRING)
         if feeds.public(key) not in published.feed.keys[-1]:
             raise SystemExit(f"{arguments.key} is not a key of this release")
         (new / MANIFEST_NAME).write_bytes(
@@ -331,7 +331,7 @@ def watch_release(place: str) -> None:
     print("The release needs no attention.")
 
 
-def _read_key(file: Path) -> SigningKey:
+def read_key(file: Path) -> SigningKey:
     from nacl.signing import SigningKey
 
     if file.suffix == ".pub":
@@ -383,7 +383,7 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
         products.append(Artifact(file.name, arch, form, len(content), digest))
     today = datetime.datetime.now(datetime.UTC).date().isoformat()
     manifest = ReleaseManifest(version, today, FORMAT, FORMAT_MIN, since, tuple(products))
-    key = _read_key(key_file)
+    key = read_key(key_file)
     alone = files[0].with_name(MANIFEST_NAME)
     alone.write_bytes(signed_header(manifest, key))
     made = [alone]
@@ -403,7 +403,7 @@ def sign_no_way_back(release: Path, key_file: Path) -> list[Path]:
     """
     from garage_lite.updates.manifest import NO_WAY_BACK, PROGRAM, read_header, signed_header
 
-    key = _read_key(key_file)
+    key = read_key(key_file)
     manifest = read_header(release.read_bytes(), bytes(key.verify_key).hex()).manifest
     made = []
     for product in manifest.products:

@@ -343,7 +343,8 @@ def _run_long_tier(
         early = {}
         if "background" in commands:  # needs no programs, so it also runs beside the installation
             early["background"] = cleanup.enter_context(_running(commands["background"]))
-        _install(parts, selection=selection)
+        # A hosted job runs one part on a new machine, and no test may lack a program there.
+        _install(tiers.RULES if environment.is_ci() else parts, selection=selection)
         if "beside-build" in commands:
             early["beside-build"] = cleanup.enter_context(_running(commands["beside-build"]))
         if early:

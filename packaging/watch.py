@@ -15,7 +15,7 @@ import feeds
 from builders import inventory, security
 from builders.architectures import ARCHITECTURES
 from garage_lite.updates.feed import day_of
-from garage_lite.updates.manifest import MANIFEST_NAME, PROGRAM
+from garage_lite.updates.manifest import PROGRAM
 
 RENEW_DAYS: Final = 45
 SUPPORT_DAYS: Final = 365
@@ -27,22 +27,17 @@ def findings(place: str, today: datetime.date) -> Iterator[str]:
     """Yield what the publisher must do. Exits if something can't be checked."""
     with tempfile.TemporaryDirectory(prefix="garage-lite-watch-") as name:
         folder = Path(name)
-        for file in (MANIFEST_NAME, "SHA256SUMS"):
-            feeds.fetch(place, file, folder / file)
-        published = feeds.parse(place, (folder / MANIFEST_NAME).read_bytes())
-        if published is None:
-            raise SystemExit(
-                f"{place} has a plain list, which can't be renewed: use `sign-release`"
-            )
+        published = feeds.read_published(place)
+        feeds.fetch(place, "SHA256SUMS", folder / "SHA256SUMS")
         expiry = day_of(published.feed.expires_s)
         if (datetime.date.fromisoformat(expiry) - today).days <= RENEW_DAYS:
-            yield f"The list of releases is valid until {expiry}: run `release.py renew`."
+            yield f"The list of releases is valid until {expiry}: renew it (docs/releasing.md)."
         suites = set()
         for file in (folder / "SHA256SUMS").read_text().split():
             if file.endswith(inventory.SUFFIX):
                 sbom = folder / Path(file).name
                 feeds.fetch(place, file, sbom)
-                suites |= set(re.findall(r"[?&]distro=(\w+)", sbom.read_text()))
+                suites |= set(re.findall(r"[?&]distro=([\w-]+)", sbom.read_text()))
         yield from _ends_of_support(suites, today)
         # The package and the container hold the same program. An image updates its own Debian.
         for product in published.feed.releases[-1].manifest.products:
@@ -59,7 +54,10 @@ def _ends_of_support(suites: set[str], today: datetime.date) -> Iterator[str]:
     if not DEBIAN_RELEASES.exists() and environment.ensure_libraries(["distro-info-data"]):
         raise SystemExit("needed, and not installable here: distro-info-data")
     with DEBIAN_RELEASES.open() as file:
-        ends = {row["series"]: row["eol-lts"] or row["eol"] for row in csv.DictReader(file)}
+        rows = list(csv.DictReader(file))
+    ends = {row["series"]: row["eol-lts"] or row["eol"] for row in rows}
+    # Backports, which have the Raspberry Pi 5's kernel, get no long-term support.
+    ends |= {f"{row['series']}-backports": row["eol"] for row in rows}
     for suite in sorted(suites):
         if not (end := ends.get(suite)):
             yield f"The end of support of Debian {suite} is unknown: update distro-info-data."

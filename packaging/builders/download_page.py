@@ -1,4 +1,7 @@
-"""Writes a release's index.html, because many static web servers don't list a folder."""
+"""Writes a release's index.html, because many static web servers don't list a folder.
+
+The notes of a GitHub Release have the same content.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ from typing import Final
 from urllib.parse import quote
 
 from builders import licences, repository
+from image import imager
 from image.boards import IMAGES
 
 MACHINES: Final = {
@@ -32,6 +36,9 @@ PRODUCTS: Final = {
     "-nonroot.oci.tar": "Container image that never runs as root",
 }
 """By what follows the architecture in the file's name."""
+IMAGER: Final = """\
+<p>Raspberry Pi Imager offers the images itself if you give it this repository: <code>{}</code></p>
+"""
 EARLIER: Final = """\
 <h2>Earlier versions</h2>
 <p>If an old node refuses the newest version, install these first, from the top. Automatic updates
@@ -58,19 +65,18 @@ to your router, start it, and open <code>http://garage.local/</code>. The manual
 {machines}
 <h2>Other files</h2>
 <p>Garage Lite is licensed under {licence}. Its source is in the <code>.tar.gz</code> file.
-<code>SHA256SUMS</code> and the apt repository are signed with <a href="apt/{keyring}">this GnuPG
-key</a>.</p>
+<code>SHA256SUMS</code> is signed with <a href="{keyring}">this GnuPG key</a>.</p>
 <ul>
 <li><a href="SHA256SUMS">SHA256SUMS</a> and <a href="SHA256SUMS.asc">its signature</a>
 {others}</ul>
 """
 
 
-def write(folder: Path, version: str, earlier: Sequence[Path] = ()) -> None:
+def write(folder: Path, version: str, url: str, earlier: Sequence[Path] = ()) -> None:
     """Link every file in the folder, and the checksums, which are written afterwards. `earlier`
     are the files of earlier releases."""
     others = sorted(path for path in folder.iterdir() if path.is_file() and path not in earlier)
-    machines = ""
+    machines = IMAGER.format(escape(url + imager.NAME)) if (folder / imager.NAME).exists() else ""
     for image, machine in MACHINES.items():
         arch = IMAGES[image]
         if image != arch and not any(folder.glob(f"*{image}.img.xz")):
@@ -97,6 +103,12 @@ def write(folder: Path, version: str, earlier: Sequence[Path] = ()) -> None:
         others="".join(_item(path, path.name) for path in others),
     )
     (folder / "index.html").write_text(page)
+
+
+def as_notes(folder: Path, url: str) -> str:
+    """Return what follows the title of the folder's page, with links to the files below `url`."""
+    content = (folder / "index.html").read_text().partition("</h1>\n")[2]
+    return content.replace('href="', f'href="{url}')
 
 
 def _item(path: Path, label: str) -> str:

@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 
 NO_MAINTAINER: Final = "Unpublished build <nobody@unpublished.invalid>"
 """A package must name a maintainer. The domain `invalid` is reserved, so nobody gets the mail."""
+GITHUB_PATH: Final = "/releases/latest/download/"
+"""The end of the release address of a repository on GitHub."""
 
 
 class Publisher(NamedTuple):

@@ -14,7 +14,6 @@ import argparse
 import datetime
 import hashlib
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -23,6 +22,7 @@ from typing import Final
 
 import environment
 from builders import freezing
+from checks import boardtest
 
 RESULTS: Final = environment.ROOT / "packaging" / "results.md"
 ARCHITECTURES: Final = ("arm64", "armhf")
@@ -68,11 +68,7 @@ def build_and_try(arch: str) -> str:
         raise SystemExit(f"build.py ended with status {done.returncode}")
     package = Path(done.stdout.strip())
     single = package.parent / f"garage-lite-{freezing.version()}-{arch}"
-    unpacked = freezing.BUILD / arch / "unpacked"
-    shutil.rmtree(unpacked, ignore_errors=True)
-    environment.run(["dpkg-deb", "--extract", package, unpacked])
-    for program in (single, unpacked / "usr/lib/garage-lite/garage-lite"):
-        environment.run([sys.executable, script / "check.py", "boardtest", arch, program])
+    boardtest.try_programs(arch, package)
     environment.run([sys.executable, script / "check.py", "repeattest", package])
     return "; ".join(described(path) for path in (single, package))
 

@@ -57,6 +57,20 @@ poweroff -f
 """The init script. It runs the self-test from an in-memory file system and powers off."""
 
 
+def try_programs(arch: str, package: Path) -> None:
+    """Self-test the program in a package, and the single file beside it. Exits on failure."""
+    single = package.with_name(f"garage-lite-{freezing.version()}-{arch}")
+    unpacked = freezing.BUILD / arch / "unpacked"
+    shutil.rmtree(unpacked, ignore_errors=True)
+    unpacked.mkdir(parents=True)
+    environment.run(["dpkg-deb", "--extract", package, unpacked])
+    for program in (single, unpacked / "usr/lib/garage-lite/garage-lite"):
+        if arch in BOARDS:
+            try_on_board(arch, program)
+        else:
+            environment.run([sys.executable, environment.ROOT / "packaging/selftest.py", program])
+
+
 def try_on_board(arch: str, program: Path) -> None:
     """Run the self-test on a single file, or on a folder's `garage-lite`. Exits on failure."""
     board = BOARDS[arch]

@@ -10,10 +10,11 @@ import build
 import publishing
 from builders import freezing, inventory, security
 from builders.publisher import Publisher
+from checks import boardtest
 
 
 def test_a_release_builds_only_what_is_missing_or_outdated(tmp_path: Path, monkeypatch) -> None:
-    built, failing, outdated = [], {"amd64.img"}, set()
+    built, tested, failing, outdated = [], [], {"amd64.img"}, set()
 
     def make(self: build.Build, package: Path | None = None, name: str = "", **_: bool) -> None:
         product = self.target / (f"{name}.img" if package else f"{self.arch.debian}.deb")
@@ -24,6 +25,11 @@ def test_a_release_builds_only_what_is_missing_or_outdated(tmp_path: Path, monke
         built.append(product.name)
         outdated.discard(product.name)
 
+    def self_test(arch: str, package: Path) -> None:
+        if arch in failing:
+            raise SystemExit(failing.pop())
+        tested.append(package.name)
+
     def run(arch: str, url: str = "") -> tuple[list[str], set[str]]:
         built.clear()
         files = publishing.build_products([arch], Publisher(url=url))
@@ -31,6 +37,7 @@ def test_a_release_builds_only_what_is_missing_or_outdated(tmp_path: Path, monke
 
     monkeypatch.setattr(build.Build, "programs", make)
     monkeypatch.setattr(build.Build, "image", make)
+    monkeypatch.setattr(boardtest, "try_programs", self_test)
     monkeypatch.setattr(freezing, "BUILD", tmp_path)
     monkeypatch.setattr(publishing, "WORK", tmp_path)
     monkeypatch.setattr(publishing, "source_digest", lambda: "one")
@@ -38,12 +45,18 @@ def test_a_release_builds_only_what_is_missing_or_outdated(tmp_path: Path, monke
     with pytest.raises(SystemExit):
         run("amd64")
     assert run("amd64") == (["amd64.img"], {"amd64"})
-    assert run("armhf") == (["armhf.deb", "armhf.img"], {"amd64", "armhf"})
+    failing.add("armhf")
+    with pytest.raises(SystemExit, match="armhf"):
+        run("armhf")
+    assert built == ["armhf.deb"]
+    assert run("amd64") == ([], {"amd64"}), "a program that failed its self-test is left out"
+    assert run("armhf") == (["armhf.img"], {"amd64", "armhf"})
     assert run("amd64") == ([], {"amd64", "armhf"})
     (tmp_path / "amd64-image/amd64.img").write_text("damaged")
     assert run("amd64")[0] == ["amd64.img"]
     outdated.add("amd64.deb")
     assert run("amd64")[0] == ["amd64.deb", "amd64.img"]
+    assert tested == ["amd64.deb", "armhf.deb", "amd64.deb"]
     assert run("amd64", "elsewhere") == (["amd64.deb", "amd64.img"], {"amd64"})
     monkeypatch.setattr(publishing, "source_digest", lambda: "two")
     assert run("amd64", "elsewhere")[0] == ["amd64.deb", "amd64.img"]

@@ -186,7 +186,7 @@ def test_a_pi_5_is_offered_its_own_image_and_the_common_updates(tmp_path: Path) 
     entries = json.loads(made.read_text())["os_list"]
     (offered,) = (each["url"] for each in entries if "pi5-64bit" in each["devices"])
     assert offered.endswith("-pi5.img.xz") and imager.architecture(Path(offered)) == "arm64"
-    download_page.write(tmp_path, "1.0")
+    download_page.write(tmp_path, "1.0", "https://example.org/")
     introduction, *sections = (tmp_path / "index.html").read_text().split("<h2>")[:3]
     assert "No real board or PC has been tested" in introduction
     assert all("not tested on a real board" in each["description"] for each in entries)

@@ -8,11 +8,13 @@ import time
 
 import pytest
 
+import build
 import environment
 import feeds
 import release
 import watch
-from builders import repository, security
+from builders import inventory, repository, security
+from builders.licences import Component
 from garage_lite.core.lsm import manifest as data_format
 from garage_lite.updates.feed import DAY_SECONDS
 from garage_lite.updates.manifest import MANIFEST_NAME, parse_header, read_header
@@ -49,7 +51,7 @@ def test_building_needs_no_secret_and_signing_only_gnupg(publisher, tmp_path, mo
     (tmp_path / "apt.asc").write_text(repository.exported([OWNER]))
     public = [f"--update-key={publisher.key('everyday')}.pub", f"--apt-key={tmp_path}/apt.asc"]
     with monkeypatch.context() as without_secrets:
-        without_secrets.delattr(release, "_read_key")
+        without_secrets.delattr(release, "read_key")
         without_secrets.setenv("GNUPGHOME", os.devnull)
         publisher.run("build", *public, f"--output={unsigned}")
     assert not [*unsigned.glob("*.update"), *unsigned.rglob("InRelease")]
@@ -186,3 +188,23 @@ def test_the_watch_names_what_the_publisher_must_do(publisher, tmp_path, monkeyp
         server.files = {}
         with pytest.raises(SystemExit, match="404"):
             found(0)
+
+
+def test_the_watch_knows_that_backports_end_first(publisher, tmp_path, monkeypatch):
+    def ending(day):
+        found = watch.findings(str(folder), datetime.date.fromisoformat(day))
+        return [each.partition(":")[0] for each in found if "trixie" in each]
+
+    folder = publisher.release("1")
+    parts = [
+        Component(name, "1", "deb/debian", ("MIT",), (), f"?arch=arm64&distro={suite}")
+        for name, suite in (("systemd", "trixie"), ("linux-image", "trixie-backports"))
+    ]
+    (image := folder / "garage-lite-1-pi5.img.xz").touch()
+    inventory.write(image, "operating-system", "1", parts)
+    build.write_checksums(folder)
+    (tmp_path / "debian.csv").write_text("series,eol,eol-lts\ntrixie,2028-08-09,2030-06-30\n")
+    monkeypatch.setattr(watch, "DEBIAN_RELEASES", tmp_path / "debian.csv")
+    monkeypatch.setattr(security, "fixed_versions", lambda *_: {})
+    assert ending("2027-08-09") == []
+    assert ending("2027-08-10") == ["Debian trixie-backports is supported until 2028-08-09"]

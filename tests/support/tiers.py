@@ -10,7 +10,7 @@ tests average a fifth of a second. A test that takes more than a few seconds, or
 that the standard tier does not install (see `REQUIREMENTS` in packaging/testrun.py), belongs in
 another part.
 
-CI must take at most 25 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
+CI must take at most 40 minutes, so of the long tier it runs only WHOLE_IN_CI and SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
 installed, so this module imports only the standard library.
@@ -110,6 +110,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/release/test_downgrade.py",
         "tests/updates/test_update.py",
         "tests/web/http/test_garbage.py",
+        "tests/packaging/test_github.py",
         "tests/packaging/test_thumbnail_service.py",
         "tests/services/transfer/test_takeover_nodes.py",
         "tests/cli/test_access.py",
@@ -315,6 +316,7 @@ SELECTION: Final = (
     "tests/disks/test_removal.py::test_a_backup_heals_what_it_has_and_the_rest_is_named",
     "tests/disks/test_replace_commands.py::test_an_appliance_without_systemd_adds_replaces_and_removes",
     "tests/packaging/test_boot.py",
+    "tests/packaging/test_github.py::test_one_tag_gives_downloads_that_work",
     "tests/packaging/test_signing.py::test_only_the_offline_key_changes_keys",
     "tests/appliance/test_new_card.py::test_a_new_card_gets_everything_back_from_the_old_disk",
     "tests/services/auto_update/test_service.py",
