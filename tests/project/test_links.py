@@ -82,6 +82,7 @@ def test_links_between_documents():
         for target in re.findall(r'(?:\]\(|<img src=")(?!https://)([^)"]+)', path.read_text())
     ]
     assert len(links) > 200
+    links.remove((ROOT / "README.md", "../../releases/latest"))  # GitHub provides that page.
     assert [(path.name, target) for path, target in links if not exists(path.parent, target)] == []
 
 
