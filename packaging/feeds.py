@@ -147,7 +147,7 @@ def plan(
     """
     at_hand = {public(key): key for key in secrets}
     if public(secrets[0]) not in keys:
-        raise SystemExit("--key is neither of the keys that the products were built with")
+        raise SystemExit("the signing key is neither of the keys that the products were built with")
     if previous is None:
         return Plan(None, keys, [], public(secrets[-1]))
 

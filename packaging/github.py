@@ -32,6 +32,9 @@ if TYPE_CHECKING:
 
 INSTRUCTIONS: Final = """\
 The keys are in {folder}. Make a backup of that folder.
+Your users will need the fingerprint of this GnuPG key:
+
+{gpg_key}
 
 1. Store two secrets in the repository's environment "release", and four variables in the
    repository. These commands do that in this checkout, with GitHub's program gh. You can also
@@ -91,8 +94,10 @@ def set_up(folder: Path, maintainer: str) -> str:
             _gpg("--passphrase=", "--quick-gen-key", "--", maintainer, "ed25519", "sign", "never")
             _write_private(new / "gpg.key", _gpg("--export-secret-keys"))
             (new / "apt.asc").write_text(_gpg("--export"))
+    with _temporary_keyring():
+        gpg_key = _gpg("--show-keys", folder / "apt.asc").strip()
     words = {"folder": shlex.quote(str(folder)), "maintainer": shlex.quote(maintainer)}
-    return INSTRUCTIONS.format(version=freezing.version(), **words)
+    return INSTRUCTIONS.format(version=freezing.version(), gpg_key=gpg_key, **words)
 
 
 def build_release() -> Path:
@@ -104,6 +109,7 @@ def build_release() -> Path:
         # GitHub renames the "~" in a pre-release's package, which the signed list would then miss.
         if not re.fullmatch(r"[\d.]+", version):
             raise SystemExit(f"{version} is a pre-release, which can't be published on GitHub")
+        _required("SECOND_KEY")
         server = _optional("GITHUB_SERVER_URL") or "https://github.com"
         url = f"{server}/{_required('GITHUB_REPOSITORY')}{publisher.GITHUB_PATH}"
     with tempfile.TemporaryDirectory() as directory:
@@ -121,7 +127,8 @@ def build_release() -> Path:
 def sign() -> Path:
     """Sign dist/unsigned, into dist/release."""
     if previous := _optional("RELEASE_URL"):
-        previous = "" if _optional("FIRST_RELEASE") == freezing.version() else previous
+        if _optional("FIRST_RELEASE").removeprefix("v") == freezing.version():
+            previous = ""
     elif current := (hosted := _repository()).current():
         hosted.require_new(freezing.version())
         previous = hosted.address(current["tag_name"])

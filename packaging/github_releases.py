@@ -12,7 +12,7 @@ import json
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 from urllib.parse import quote
@@ -51,12 +51,17 @@ class Repository:
         return f"{self._page}/releases/download/{tag}/"
 
     def current(self) -> Release | None:
-        """Return the highest published version, after finishing an interrupted renewal of it."""
-        published = [each for each in self._releases() if _is_published(each)]
-        offered = [each for each in published if not each["prerelease"]]
-        release = max(offered, key=lambda each: version_key(each["tag_name"][1:]), default=None)
-        if release and MANIFEST_NAME not in (assets := self._assets(release)):
-            self._call("PATCH", assets[NEXT_LIST]["url"], {"name": MANIFEST_NAME})
+        """Return the highest published version, after finishing an interrupted renewal of it.
+
+        A pre-release has been withdrawn, so it counts only if there is no other release.
+        """
+        release = max(
+            filter(_is_published, self._releases()),
+            key=lambda each: (not each["prerelease"], version_key(each["tag_name"][1:])),
+            default=None,
+        )
+        if release and MANIFEST_NAME not in self._assets(release):
+            _retry(self._rename_list, release)
         return release
 
     def require_new(self, version: str) -> None:
@@ -75,7 +80,7 @@ class Repository:
         method, url = ("PATCH", begun["url"]) if begun else ("POST", f"{self._api_url}/releases")
         release = self._call(method, url, {"tag_name": tag, "draft": True})
         for file in sorted(filter(Path.is_file, folder.iterdir())):
-            self._upload(release, file, file.name)
+            _retry(self._upload, release, file, file.name)
         links = download_page.as_notes(folder, self.address(tag))
         finished = {
             "tag_name": tag,
@@ -85,38 +90,35 @@ class Repository:
             "prerelease": False,
             "make_latest": "true",
         }
-        _require_renewable(self._call("PATCH", release["url"], finished))
+        _require_renewable(_retry(self._call, "PATCH", release["url"], finished))
         return f"{self._page}/releases/tag/{tag}"
 
     def replace_list(self, release: Release, file: Path) -> None:
         """Nodes find no list between two of these requests, and then try again later."""
         _require_renewable(release)
+        if release["prerelease"]:
+            raise SystemExit("every release is withdrawn, so boxes find none: publish a new one")
         latest = self._call("GET", f"{self._api_url}/releases/latest")["tag_name"]
         if latest != (tag := release["tag_name"]):
-            raise SystemExit(
-                f"GitHub sends boxes to the release {latest}. Mark {tag} as the latest release, or"
-                " mark it as a pre-release to withdraw it."
-            )
-        self._upload(release, file, NEXT_LIST)
+            raise SystemExit(f"GitHub sends boxes to {latest}. Mark {tag} as the latest release.")
+        _retry(self._upload, release, file, NEXT_LIST)
+        _retry(self._rename_list, release)
+
+    def _rename_list(self, release: Release) -> None:
         assets = self._assets(release)
-        self._call("DELETE", assets[MANIFEST_NAME]["url"])
+        if NEXT_LIST not in assets:
+            return  # Only the answer to the last attempt was lost.
+        if MANIFEST_NAME in assets:
+            self._call("DELETE", assets[MANIFEST_NAME]["url"])
         self._call("PATCH", assets[NEXT_LIST]["url"], {"name": MANIFEST_NAME})
 
     def _upload(self, release: Release, file: Path, name: str) -> None:
+        # Even a failed upload can leave an entry that occupies the name.
+        if earlier := self._assets(release).get(name):
+            self._call("DELETE", earlier["url"])
         url = f"{release['upload_url'].partition('{')[0]}?name={quote(name)}"
-        for pause_s in (*RETRY_SECONDS, None):
-            try:
-                # Even a failed upload can leave an entry that occupies the name.
-                if earlier := self._assets(release).get(name):
-                    self._call("DELETE", earlier["url"])
-                with file.open("rb") as content:
-                    stored = self._send("POST", url, content, file.stat().st_size)
-                break
-            except Unavailable as failure:
-                if pause_s is None:
-                    raise
-                environment.say(f"{failure}; trying again")
-                time.sleep(pause_s)
+        with file.open("rb") as content:
+            stored = self._send("POST", url, content, file.stat().st_size)
         if (stored["name"], stored["size"]) != (name, file.stat().st_size):
             raise SystemExit(f"GitHub stored {name} as {stored['name']} of {stored['size']} bytes")
 
@@ -151,6 +153,16 @@ class Repository:
             raise (Unavailable if error.code >= 500 else SystemExit)(message) from None
         except (OSError, json.JSONDecodeError, http.client.HTTPException) as error:
             raise Unavailable(f"{method} {url}: {error}") from None
+
+
+def _retry(step: Callable[..., Any], *arguments: object) -> Any:
+    for pause_s in RETRY_SECONDS:
+        try:
+            return step(*arguments)
+        except Unavailable as failure:
+            environment.say(f"{failure}; trying again")
+            time.sleep(pause_s)
+    return step(*arguments)
 
 
 def _is_published(release: Release) -> bool:

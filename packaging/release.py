@@ -338,8 +338,11 @@ def read_key(file: Path) -> SigningKey:
         raise SystemExit(f"{file} is a public key: signing needs the secret one")
     try:
         if file.stat().st_mode & 0o077:
-            raise SystemExit(f"others can read {file}: chmod 600 it, if it is still a secret")
-        return SigningKey(bytes.fromhex(file.read_text().strip()))
+            raise SystemExit(
+                f"others can read {file}: if it is still a secret, chmod 600 it or a copy"
+            )
+        digits = file.read_text().strip().removeprefix(publisher.SECRET_PREFIX)
+        return SigningKey(bytes.fromhex(digits))
     except OSError as error:
         raise SystemExit(f"{file}: {error.strerror}") from None
     except ValueError:
@@ -363,7 +366,7 @@ def make_key(file: Path) -> None:
     except FileExistsError:
         raise SystemExit(f"{file} is there already; nodes that trust it would be lost") from None
     with os.fdopen(descriptor, "w") as stream:
-        stream.write(bytes(key).hex() + "\n")
+        stream.write(f"{publisher.SECRET_PREFIX}{bytes(key).hex()}\n")
     file.with_name(f"{file.name}.pub").write_text(bytes(key.verify_key).hex() + "\n")
 
 

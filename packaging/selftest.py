@@ -454,6 +454,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").split("\n", 1)[0])
     parser.add_argument("binary", type=Path)
     binary = parser.parse_args().binary.resolve()
+    if not os.access(binary, os.X_OK):
+        sys.exit(f"{binary} is missing, or needs `chmod +x`")
     try:
         selftest(binary)
     except Failure as failure:

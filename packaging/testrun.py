@@ -53,6 +53,7 @@ COMMON_COMMANDS: Final = {
     "node": "nodejs",
     "npm": "npm",
     "openssl": "openssl",
+    "zstd": "zstd",
 }
 _BROWSER: Final = {"chromium": "chromium"}
 _ROUTER: Final = {"miniupnpd": "miniupnpd-nftables", "nft": "nftables"}

@@ -26,8 +26,7 @@ jobs:
           - cluster
           - browser
           - power-cuts
-          - packages
-          - slow
+          - packages,slow # The Helm chart's tests run the built container.
           - applications
           - medium
     steps:

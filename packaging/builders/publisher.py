@@ -10,6 +10,8 @@ from typing import Final, NamedTuple
 
 NO_MAINTAINER: Final = "Unpublished build <nobody@unpublished.invalid>"
 """A package must name a maintainer. The domain `invalid` is reserved, so nobody gets the mail."""
+SECRET_PREFIX: Final = "secret:"
+"""Begins the file of a secret key, which would otherwise look like its public half."""
 GITHUB_PATH: Final = "/releases/latest/download/"
 """The end of the release address of a repository on GitHub."""
 
@@ -60,10 +62,14 @@ def from_options(update_key: str, arguments: argparse.Namespace) -> Publisher:
 
 def public_key(given: str) -> str:
     """Parse a public key given as 64 hex digits, or as a file that contains them."""
-    # Both halves of a key look alike, and this one will be published.
+    # An older secret key has no prefix.
     if Path(f"{given}.pub").is_file():
         raise argparse.ArgumentTypeError(f"{given} is the secret key: give {given}.pub")
     text = Path(given).read_text(errors="replace") if Path(given).is_file() else given
+    if SECRET_PREFIX in text:
+        raise argparse.ArgumentTypeError(
+            "this is the secret key: give its .pub file. If others could see it, make a new key"
+        )
     if not re.fullmatch(r"[0-9a-fA-F]{64}", text.strip()):
         raise argparse.ArgumentTypeError(f"{given} is no public key, which has 64 hex digits")
     return text.strip().lower()
@@ -92,4 +98,6 @@ def maintainer(given: str) -> str:
     match = re.fullmatch(r"([^<>\n]*[^<>\s]) *(<[^<>@\s]+@[^<>@\s]+>)", given.strip())
     if match is None:
         raise argparse.ArgumentTypeError("give a name and an email address, as 'NAME <EMAIL>'")
+    if "," in re.sub(r'"[^"]*"', "", match[1]) or re.search(r"(@[^.]+|\.(local|lan))>", match[2]):
+        raise argparse.ArgumentTypeError("Debian needs a name without a comma, and a public domain")
     return f"{match[1]} {match[2]}"

@@ -24,9 +24,9 @@ class GitHub:
         self.is_private = self.is_immutable = False
         self.changes = 0
         self.failing = ()
-        """The numbers of the changing requests that get status 502."""
+        """The numbers of the changing requests that get status 502. Two in a row are an outage."""
         self.loses_answers = False
-        """Whether those requests take effect all the same."""
+        """Whether the first of them takes effect all the same."""
         self._ids, self._marked = itertools.count(1), []
 
     @property
@@ -72,6 +72,8 @@ class GitHub:
             return 401, {"message": "Bad credentials"}
         words = path.removeprefix(f"/repos/{REPOSITORY}").split("/")[1:]
         request = ([host, method, *words], dict(parse_qsl(query)))
+        if self.changes in self.failing and self.changes + 1 in self.failing:
+            return 502, {"message": "Bad Gateway"}
         self.changes += method != "GET"
         if method == "GET" or self.changes not in self.failing:
             return self._call(*request, body)

@@ -122,7 +122,7 @@ def owner(tmp_path, monkeypatch):
 @pytest.mark.tier("standard")
 def test_the_workflows_run_every_part_and_keep_secrets_from_the_build():
     parts = workflow("tests")["jobs"]["part"]["strategy"]["matrix"]["part"]
-    assert parts == ["standard", *tiers.LONG_PARTS]
+    assert ",".join(parts).split(",") == ["standard", *tiers.LONG_PARTS]
     jobs, triggers = workflow("ci")["jobs"], workflow("ci")[True]  # YAML reads "on" as true.
     assert "schedule" not in triggers and jobs["publish"]["needs"] == ["test", "build"]
     assert [name for name, job in jobs.items() if "secrets" in str(job)] == ["publish"]
@@ -135,7 +135,7 @@ def test_the_set_up_never_replaces_or_shows_a_key(owner, tmp_path):
     assert {file.name: file.read_text() for file in owner.keys.iterdir()} == before
     assert offline not in owner.stored.values()
     public = owner.printed + "".join(v for n, v in owner.stored.items() if n.startswith("vars."))
-    assert before["release.key"].strip() not in public and "PRIVATE" not in public
+    assert before["release.key"].strip()[-64:] not in public and "PRIVATE" not in public
     assert not any((owner.keys / n).stat().st_mode & 0o077 for n in ("", "gpg.key", "release.key"))
     for folder, cause in ((tmp_path, "other files"), (tiers.ROOT / "keys", "outside the checkout")):
         with pytest.raises(SystemExit, match=cause):
@@ -261,6 +261,34 @@ def test_the_next_run_finishes_an_interrupted_renewal(owner, loses_answers, then
         before = after
 
 
+@pytest.mark.parametrize("loses_answers", [False, True])
+def test_one_failed_request_does_not_end_a_renewal(owner, loses_answers):
+    owner.tag("1")
+    for number in (1, 2, 3):
+        before, owner.server.loses_answers = owner.listed()["signed"], loses_answers
+        owner.server.changes, owner.server.failing = 0, (number,)
+        owner.run("renew")
+        assert owner.listed()["signed"] > before
+
+
+def test_the_only_release_is_withdrawn(owner):
+    owner.tag("1")
+    owner.server.latest()["prerelease"] = True
+    with pytest.raises(SystemExit, match="every release is withdrawn"):
+        owner.run("renew")
+    owner.tag("2")
+    assert owner.versions() == ["1", "2"]
+
+
+def test_the_offline_secret_is_never_built_in(owner, capsys):
+    secret = owner.stored["vars.SECOND_KEY"] = (owner.keys / "second.key").read_text()
+    with pytest.raises(SystemExit):
+        owner.tag("1")
+    said = capsys.readouterr().err
+    assert "is the secret key" in said and secret.strip()[-64:] not in said
+    assert not build.DIST.exists()
+
+
 def test_releases_that_the_owner_makes_or_withdraws_on_the_site(owner):
     owner.tag("1.9")
     for number in range(101):
@@ -294,6 +322,7 @@ def test_a_mistake_is_named_and_publishes_nothing(owner):
     owner.tag("2", ("build", "sign"))
     owner.server.changes = 0
     refused("build", "MAINTAINER is not set", vars_MAINTAINER="")
+    refused("build", "SECOND_KEY is not set", vars_SECOND_KEY="")
     refused("sign", "no secret key", secrets_GPG_KEY=owner.stored["vars.GPG_PUBLIC_KEY"])
     refused("sign", "neither of the keys", secrets_UPDATE_KEY="ab" * 32)
     refused("renew", "not the keys of the published list", secrets_UPDATE_KEY="ab" * 32)

@@ -68,6 +68,8 @@ def test_what_was_unpacked_is_known_by_package(tmp_path: Path) -> None:
         ("binary --url=https://me:secret@example.org", "without a password"),
         ("binary --url=https://example.org:99999", "invalid folder_url"),
         ("deb --maintainer=me", "NAME <EMAIL>"),
+        ("deb --maintainer=Acme,Inc.<a@example.org>", "without a comma"),
+        ("deb --maintainer=Al<al@garage.local>", "public domain"),
         ("binary --update-key=key", "is the secret key"),
     ],
 )
