@@ -10,12 +10,14 @@ from dataclasses import replace
 
 import pytest
 
+from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN
 from garage_lite.core.cluster.table.usage import USAGE
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import DiskFull, NoSuchKey, QuotaExceeded
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.object_lock.configuration import PERMANENT_VERSIONING
 from garage_lite.core.model.rowkeys import Table, after_prefix, catalog_row, in_bucket
 from garage_lite.core.store.k2v.service import Insert
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
@@ -24,9 +26,9 @@ from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.write_batch import UNQUEUED
 from tests.sim.cases.limited_space import content, limit, simulate
-from tests.sim.cases.scripted import BUCKET
+from tests.sim.cases.scripted import ABSENT, BUCKET
 from tests.sim.harness import cluster as harness
-from tests.support.objects import Bytes, begin_upload, put
+from tests.support.objects import Bytes, begin_upload, get, put
 
 VERSIONED = Bucket(BucketId(b"v" * 32), 0, versioning=Lww(1, int(Versioning.ENABLED)))
 LIMITED = replace(VERSIONED, quotas=Lww(1, [300_000, None]))
@@ -119,6 +121,54 @@ def test_junk_leaves_the_reserve_to_the_owner_and_to_real_deletions(junk, nodes)
                 await first.run(lambda node, bucket=bucket: node.objects.head(bucket.id, b"real"))
 
     simulate(test, nodes)
+
+
+async def fill_disks(cluster):
+    for sim in cluster.nodes:
+        sim.files.capacity = sim.files.used_bytes()
+        assert "disk full" in await sim.run(lambda node: node.space.refusal())
+
+
+def undecided_on(cluster, bucket):
+    return [sim for sim in cluster.nodes if rows(sim, in_bucket(Table.UNDECIDED, bucket.id))]
+
+
+def test_full_nodes_list_a_bucket_while_one_has_not_learned_of_a_removal():
+    async def test(cluster):
+        first, slow, _ = cluster.nodes
+        await add_bucket(cluster, locked := replace(VERSIONED, versioning=PERMANENT_VERSIONING))
+        await first.run(put, locked, b"kept", b"data")
+        junk = DeleteKey(b"junk", (await first.run(put, locked, b"junk", b"data")).version_id)
+        await shrink_disks(cluster)
+        await fill_disks(cluster)
+        cluster.network.hold(lambda to, endpoint, _: (to, endpoint) == (slow.id, LEARN))
+        await first.run(lambda node: node.objects.delete_many(locked, [junk]))
+        await asyncio.sleep(1)
+        assert undecided_on(cluster, locked) == [slow]
+        page = await slow.run(lambda node: node.listing.versions(locked.id))
+        assert [each.key for each in page.entries] == [b"kept"]
+
+    simulate(test)
+
+
+def test_full_nodes_read_a_key_whose_conditional_write_only_one_had_room_for():
+    async def test(cluster):
+        first = cluster.nodes[0]
+        await shrink_disks(cluster)
+        hold = cluster.network.hold(lambda _, endpoint, __: endpoint == ACCEPT)
+        writing = asyncio.ensure_future(first.run(put, BUCKET, b"key", b"new", guard=ABSENT))
+        await asyncio.sleep(1)
+        await fill_disks(cluster)
+        hold.let_go()
+        with pytest.raises(DiskFull):
+            await writing
+        assert undecided_on(cluster, BUCKET) == [first]
+        assert await first.run(get, BUCKET, b"key") == b"new"
+        with pytest.raises(DiskFull):
+            await first.run(put, BUCKET, b"other", b"new", guard=ABSENT)
+        assert [rows(sim, in_bucket(Table.BALLOT, BUCKET.id)) for sim in cluster.nodes] == [1] * 3
+
+    simulate(test)
 
 
 def _is_spare(file_name):

@@ -8,7 +8,8 @@ from peers is validated before use. This module must not know why a value is pro
     proposal = [name, [[row key, value], ...], [name, ...]], then [condition, ...] if there are any
     chosen   = [ballot, [[row key, value], ...], [name, ...]]
 
-    ballot/prepare: [layout version, register, ballot, chosen | nil, down to, preconditions]
+    ballot/prepare: [layout version, register, ballot, chosen | nil, down to, preconditions,
+                     is settling]
         -> [row key, value, ...], covered to | nil, ballot, proposal, [[name, clock], ...],
            highest clock among the dropped notes
     ballot/accept:  [layout version, register, ballot, proposal, [[row key, value], ...],
@@ -130,6 +131,7 @@ class PaxosAcceptorService:
         learnt: Chosen | None,
         down_to: bytes = b"",
         checks: Sequence[Precondition] = (),
+        is_settling: bool = False,
     ) -> Promised | Ballot:
         """Return a durable promise with the register's rows, or the higher ballot already promised.
 
@@ -155,7 +157,7 @@ class PaxosAcceptorService:
 
         included = [one.key for one in checks if one.kind is PreconditionKind.VERSION_INCLUDED]
         # A client can name any number of new registers, but these have a version or a proposal.
-        is_known = bool(included or self.state(register).undecided)
+        is_known = bool(included or is_settling or self.state(register).undecided)
         await self._apply(register, changes, guard, reserve=is_known)
         if not states:
             return self.state(register).promised
@@ -367,7 +369,7 @@ class PaxosAcceptorService:
                 list() | None as learnt,
                 bytes() as down_to,
                 list() as checks,
-                *_,
+                *more,
             ]:
                 self._rows.layout.refuse_stale(request.peer, version)
                 response = await self.prepare(
@@ -376,6 +378,7 @@ class PaxosAcceptorService:
                     None if learnt is None else _chosen(learnt),
                     down_to,
                     read_preconditions(checks),
+                    more[:1] == [True],  # Releases before 0.5.0 don't send it.
                 )
                 return list(response) if isinstance(response, Ballot) else pack_promised(response)
         raise InvalidArgument("a peer sent a malformed prepare message")

@@ -81,6 +81,8 @@ class Proposer:
         the set."""
         self.gone: frozenset[NodeId] = frozenset()
         """Acceptors of older layout versions whose state the operator has given up."""
+        self.is_settling = False
+        """Whether this only resolves a proposal. Reads wait for that, so full disks allow it."""
         self._cluster = cluster
         self._calls = calls
         self._service = service
@@ -137,12 +139,13 @@ class Proposer:
         self, request: Prepare, down_to: bytes
     ) -> Callable[[NodeId], Coroutine[Any, Any, Promised | Ballot]]:
         learnt = None if request.learnt is None else pack_chosen(request.learnt)
-        payload = [self._register, request.ballot, learnt, down_to, self.checks]
+        options = down_to, self.checks, self.is_settling
+        payload = [self._register, request.ballot, learnt, *options]
 
         async def send(node: NodeId) -> Promised | Ballot:
             if node == self._cluster.node:
                 return await self._service.prepare(
-                    self._register, request.ballot, request.learnt, down_to, self.checks
+                    self._register, request.ballot, request.learnt, *options
                 )
             return read_promised(self._register, await self._call(node, PREPARE, payload))
 

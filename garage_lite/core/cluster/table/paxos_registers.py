@@ -166,7 +166,7 @@ class PaxosRegisters:
             register,
             lambda next_ballot: settle_steps(next_ballot, rules_of(register)),
             (),
-            await_learn=True,
+            is_settling=True,
             acceptors=consulted,
             gone=gone,
         )
@@ -297,7 +297,7 @@ class PaxosRegisters:
         begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
         checks: Sequence[Precondition],
         *,
-        await_learn: bool = False,
+        is_settling: bool = False,
         acceptors: frozenset[NodeId] = frozenset(),
         gone: frozenset[NodeId] = frozenset(),
         prepared: Prepared | None = None,
@@ -305,7 +305,7 @@ class PaxosRegisters:
         async with self._locked(register):
             return await retry_on_new_layout(
                 lambda: self._run_once(
-                    register, begin, checks, await_learn, acceptors, gone, prepared
+                    register, begin, checks, is_settling, acceptors, gone, prepared
                 ),
                 self._pull_layout,
             )
@@ -315,12 +315,12 @@ class PaxosRegisters:
         register: bytes,
         begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
         checks: Sequence[Precondition],
-        await_learn: bool,
+        is_settling: bool,
         acceptors: frozenset[NodeId],
         gone: frozenset[NodeId],
         prepared: Prepared | None,
     ) -> T:
-        """Run an operation under one layout. With `await_learn`, a quorum learns the result
+        """Run an operation under one layout. With `is_settling`, a quorum learns the result
         first."""
         with self._layout.writing() as lookup:
             if prepared is not None:
@@ -333,7 +333,7 @@ class PaxosRegisters:
                 return Ballot(stamps.pop(), self._cluster.node)
 
             proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
-            proposer.checks, proposer.gone = checks, gone
+            proposer.checks, proposer.gone, proposer.is_settling = checks, gone, is_settling
             # A node that has left the layout must not revive a proposal that the others never saw.
             members = {node for one in voters(lookup, register) for node in one.nodes}
             proposer.extra_acceptors = acceptors & members
@@ -343,7 +343,7 @@ class PaxosRegisters:
             while True:
                 response: PaxosResponse = None
                 self.steps.add((type(request).__name__.lower(),))
-                if isinstance(request, Learn) and await_learn:
+                if isinstance(request, Learn) and is_settling:
                     await proposer.learn(request.chosen)
                 elif isinstance(request, Learn):
                     self._learn(register, request.chosen)
