@@ -18,9 +18,9 @@ from garage_lite.core.errors import AccessDenied, DiskFull
 from garage_lite.core.limits import KIB
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import Headers
-from garage_lite.core.model.former_names import renamed_us
+from garage_lite.core.model.former_names import FORMER_NAMES, key_at, renamed_us
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
-from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, writer_of
+from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
 from garage_lite.core.model.system_files import is_lock_file, is_swap_file, is_temp_file
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred
@@ -102,13 +102,25 @@ async def return_backup(name: Name, replaced_by: bytes = b"") -> bool:
     return False
 
 
+def _only_name(key: bytes, version: ObjectVersion | VersionEntry) -> bytes:
+    """Return the name under which a version was written, or b"" if a program has renamed it.
+
+    libfuse renames a file that is deleted before its close has been handled. That does not count.
+    """
+    attributes, is_hidden = version.attributes, key.startswith(parent_of(key) + b".fuse_hidden")
+    if is_hidden and len(attributes.get(FORMER_NAMES) or ()) == 1:
+        return key_at(attributes, key, 0)
+    return b"" if RENAMED_FROM in attributes.entries else key
+
+
 async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool = False) -> bool:
     """Remove an editor's lock or swap file or an empty temporary file without using the bin, and
     return True. It must have only versions that this key has written under this name."""
     files, key, limit = name.files, name.key, 100
-    size_max = KIB if is_lock_file(key) else float("inf") if is_swap_file(key) else 0
-    is_candidate = size_max or keeps_current or is_temporary or is_temp_file(key)
-    if not (is_candidate and files.writer) or may_hold_locks(files.bucket):
+    own = _only_name(key, name.version) if name.version and not keeps_current else key
+    size_max = KIB if is_lock_file(own) else float("inf") if is_swap_file(own) else 0
+    is_candidate = size_max or keeps_current or is_temporary or is_temp_file(own)
+    if not (own and is_candidate and files.writer) or may_hold_locks(files.bucket):
         return False
     found = [*takewhile(lambda each: not each.is_marker, await _newest(name, limit))]
     wanted = [
@@ -116,7 +128,7 @@ async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool
         for each in found[keeps_current:]
         if each.size <= size_max
         and writer_of(each.attributes) == files.writer
-        and RENAMED_FROM not in each.attributes.entries
+        and _only_name(key, each) == own
     ]
     if not wanted or not len(wanted) + keeps_current == len(found) < limit:
         return False

@@ -236,7 +236,7 @@ async def delete(request: DavRequest) -> HttpResponse:
     request.require_unlocked(name, removes=True)
     _require_saved(request, name)
     is_single = name.version or await name.files.is_empty(name.key)
-    if not (is_single and (await saving.return_backup(name) or await saving.discard(name))):
+    if not (is_single and (await saving.discard(name) or await saving.return_backup(name))):
         await _remove(request, name, is_conditional=True)
     _end_locks(request, name)
     await name.files.keep_parent(name.key)

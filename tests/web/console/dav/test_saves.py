@@ -4,6 +4,7 @@ import random
 import time
 from contextlib import closing
 from datetime import UTC, datetime
+from itertools import pairwise
 
 import pytest
 
@@ -15,6 +16,8 @@ from tests.web.console.visitor import link_status, new_member
 
 SIZE = 10_000
 SAVES = [bytes([number]) * SIZE for number in range(3)]
+HIDDEN = ".fuse_hidden0000000d00000001"
+"""libfuse moves a file there if it is deleted while open, and deletes it after the close."""
 slow = pytest.mark.tier("slow")
 
 
@@ -109,6 +112,30 @@ def test_a_temporary_file_with_content_of_its_own_goes_to_the_bin(space):
         space.dav.ok("PUT", name, SAVES[0])
         space.dav.ok("DELETE", name)
         assert space.history(name) == SAVES[:1]
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+@pytest.mark.parametrize(("name", "content"), [("4913", b""), (".a.swp", b"swap"), ("~$a", b"me")])
+def test_an_editors_file_that_is_deleted_while_open_skips_the_bin(space, name, content, is_reused):
+    space.store("a")
+    space.dav.ok("PUT", name, content)
+    space.dav.ok("MOVE", name, to=HIDDEN)
+    if is_reused:
+        space.dav.ok("PUT", name, content)
+    space.dav.ok("DELETE", HIDDEN)
+    if is_reused:
+        space.dav.ok("DELETE", name)
+    assert all_keys(space) == ["a"]
+
+
+@pytest.mark.parametrize("names", ["a.txt", "a.tmp", "a.txt .a.swp", ".a.swp rescued.txt", ""])
+def test_a_document_that_is_deleted_while_open_goes_to_the_bin(space, names):
+    names = [*names.split(), HIDDEN]
+    space.dav.ok("PUT", names[0], b"only copy")
+    for old, new in pairwise(names):
+        space.dav.ok("MOVE", old, to=new)
+    space.dav.ok("DELETE", HIDDEN)
+    assert space.keys() == [] and space.history(HIDDEN) == [b"only copy"]
 
 
 def test_a_document_with_a_temporary_name_keeps_its_history(space):
