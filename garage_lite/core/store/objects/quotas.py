@@ -74,6 +74,7 @@ class _Writes:
     """The writes under one quota that are in progress on this node."""
 
     count: int = 0
+    renames: int = 0
     reserved: Growth = Growth()
     released: Growth = Growth()
     """The sum of all reservations that have ended."""
@@ -185,6 +186,14 @@ class Quotas:
         with ExitStack() as stack:
             yield Reservation([stack.enter_context(share(each)) for each in self._limits(bucket)])
 
+    @contextmanager
+    def renaming(self, bucket: Bucket) -> Iterator[None]:
+        """Make the writes that don't fit wait for a rename, during which a file counts twice."""
+        with ExitStack() as stack:
+            for limit in self._limits(bucket):
+                stack.enter_context(self._share(limit, None, renames=1))
+            yield
+
     def _limits(self, bucket: Bucket) -> Iterator[_Limit]:
         if bucket.quotas.value is not None:
             check = partial(check_growth, bucket)
@@ -199,14 +208,18 @@ class Quotas:
             yield _Limit(account_id, buckets, account.quota, check)
 
     @contextmanager
-    def _share(self, limit: _Limit, upload_to: BucketId | None) -> Iterator[_Share]:
+    def _share(
+        self, limit: _Limit, upload_to: BucketId | None, renames: int = 0
+    ) -> Iterator[_Share]:
         writes = self._writes.setdefault(limit.name, _Writes())
         writes.count += 1
+        writes.renames += renames
         share = _Share(self, limit, writes, upload_to)
         try:
             yield share
         finally:
             writes.count -= 1
+            writes.renames -= renames
             writes.reserved = _sum(writes.reserved, share.growth, -1)
             writes.released = _sum(writes.released, share.growth)
             writes.changed.set()
@@ -235,6 +248,9 @@ class _Share:
             try:
                 self._limit.check(usage, growth, Growth())
             except QuotaExceeded:
+                if writes.renames and loop.time() < deadline:
+                    await self._wait(deadline)
+                    continue
                 if is_repeated or (writes.count == 1 and writes.released is released):
                     self._note(usage, growth, is_refused=True)
                     raise

@@ -2,6 +2,7 @@
 
 import random
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime
 from itertools import pairwise
@@ -9,7 +10,9 @@ from itertools import pairwise
 import pytest
 
 from tests.e2e.client import Client
+from tests.release.nodes import TreeNode
 from tests.support.process import NodeProcess
+from tests.support.waiting import until
 from tests.web.console.dav.client import ENCRYPTED, OFFICE, Space
 from tests.web.console.dav.habits import AGENTS, davfs2, office, replay, vim
 from tests.web.console.visitor import link_status, new_member
@@ -18,6 +21,16 @@ SIZE = 10_000
 SAVES = [bytes([number]) * SIZE for number in range(3)]
 HIDDEN = ".fuse_hidden0000000d00000001"
 """libfuse moves a file there if it is deleted while open, and deletes it after the close."""
+SLOW_RENAMES = """
+import asyncio
+from garage_lite.core.store.versions.rename import _Rename
+move_history = _Rename._move_history
+async def slowly(*arguments):
+    print("under both names", flush=True)
+    await asyncio.sleep(1)
+    return await move_history(*arguments)
+_Rename._move_history = slowly
+"""
 slow = pytest.mark.tier("slow")
 
 
@@ -242,6 +255,23 @@ def test_encrypted_content_is_not_written_again(space):
     space.dav.ok("MOVE", "a.mov", to="b.mov")
     replay(space.dav, vim, "b.mov", b"cut")
     assert stored() - before < 1 << 20 and space.history("b.mov") == [content, b"cut"]
+
+
+@slow
+@pytest.mark.parametrize(("room", "status", "kept"), [(SIZE, 201, 2), (SIZE - 1, 507, 1)])
+def test_a_backup_that_is_being_deleted_counts_once(tmp_path, room, status, kept):
+    """gvfs uploads a document while the editor is already deleting its backup."""
+    node = TreeNode(tmp_path, copies=1)
+    node.preamble = SLOW_RENAMES
+    with node.running(stop=False), closing(Space(node)) as space, ThreadPoolExecutor() as pool:
+        space.dav.ok("PUT", "a", SAVES[0])
+        limit(space, SIZE + room)
+        space.dav.ok("MOVE", "a", to="a~")
+        deletion = pool.submit(space.drive().ok, "DELETE", "a~")
+        until(lambda: node.log.read_text().count("under both names") == 2)
+        assert space.dav.status("PUT", "a", SAVES[1]) == status
+        deletion.result()
+        assert space.history("a") == SAVES[:kept] and all_keys(space) == ["a"]
 
 
 @slow
