@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import errno
 import random
+from functools import partial
 
 import pytest
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.resync import ARRIVAL_US, entry_key, resync_rows
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.limits import MIB
 from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.workers.block.presence import missing_blocks
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker, failed_entries
@@ -364,9 +366,10 @@ def test_an_entry_that_lands_before_the_last_one_taken_is_found() -> None:
 @pytest.mark.tier("slow")
 def test_after_a_power_cut_nothing_referenced_is_gone_and_nothing_else_stays() -> None:
     """Power fails while blocks are put, dereferenced and deleted. The next run cleans up."""
+    open_node = partial(Node.open, log_file_bytes=MIB)  # Each crash copies the logs in memory.
 
     async def before() -> Node:
-        node = await Node.open()
+        node = await open_node()
         for number in range(3):
             await node.put(noise(number, 40), number)
             node.disk.mark(number)
@@ -378,7 +381,7 @@ def test_after_a_power_cut_nothing_referenced_is_gone_and_nothing_else_stays() -
         return node
 
     async def after(files: object, marks: list[object]) -> None:
-        node = await Node.open(files)  # type: ignore[arg-type]
+        node = await open_node(files)  # type: ignore[arg-type]
         await node.settle(30)
         for number in range(3):
             block = named(noise(number, 40))
@@ -391,7 +394,7 @@ def test_after_a_power_cut_nothing_referenced_is_gone_and_nothing_else_stays() -
 
     node = run(before(), 1)
     chance = random.Random(2)
-    for point in range(5, len(node.disk.journal), 9):
+    for point in range(5, len(node.disk.journal), 5):
         marks = node.disk.marks(point)
         run(after(node.disk.crash(chance, chance.choice([0.0, 0.5, 1.0]), point), marks), point)
 
