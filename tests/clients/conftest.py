@@ -12,10 +12,15 @@ from pathlib import Path
 from typing import Any
 
 import boto3
+import botocore.session
 import pytest
 from botocore.config import Config
+from botocore.loaders import Loader
 
 from tests.support.process import REGION, Key, NodeProcess, client_environment
+
+_MODELS = Loader()
+"""Sessions share it, so that the description of S3 is parsed only once."""
 
 
 @dataclass(frozen=True)
@@ -44,7 +49,9 @@ def boto_client(site: Site, **options: Any) -> Any:
         "signature_version": "s3v4",  # presigned URLs may otherwise use SigV2
         **options,
     }
-    return boto3.session.Session().client(
+    session = botocore.session.Session()
+    session.register_component("data_loader", _MODELS)
+    return boto3.session.Session(botocore_session=session).client(
         "s3",
         endpoint_url=site.endpoint,
         region_name=site.region,

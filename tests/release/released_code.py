@@ -1,6 +1,7 @@
 """Extracts the source of a pinned release."""
 
 import compileall
+import fcntl
 import io
 import subprocess
 import tarfile
@@ -27,9 +28,12 @@ def extract_release(commit, directory, paths=("garage_lite",)):
 
 def shared_tree(commit, tmp_path_factory):
     """Return the package of a release. Tests share it and its bytecode, and must not change it."""
-    directory = tmp_path_factory.getbasetemp() / "releases"
-    if not (directory / commit).exists():
-        compileall.compile_dir(extract_release(commit, directory), quiet=2)
+    base = tmp_path_factory.getbasetemp()
+    directory = (base.parent if base.name.startswith("popen-gw") else base) / "releases"
+    with directory.with_name(f"{commit}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # All workers of a run use this directory.
+        if not (directory / commit).exists():
+            compileall.compile_dir(extract_release(commit, directory), quiet=2)
     return directory / commit
 
 

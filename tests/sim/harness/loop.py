@@ -17,6 +17,7 @@ import contextvars
 import gc
 import itertools
 import random
+import time
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
@@ -403,14 +404,19 @@ async def suspend(seconds: float) -> None:
         quiet *= 0.95  # Some workers poll ten times a second while they wait for a peer.
 
 
+_full_collection_due = 0.0
+
+
 @contextlib.contextmanager
 def collecting_afterwards() -> Iterator[None]:
     """Suspend the garbage collector, and collect the young objects once on exit.
 
     Collections during a run free next to nothing, and finalizers that run at arbitrary moments
     would make it unrepeatable. A cluster that is unreachable on exit is traversed only once.
-    Some are still reachable then, so every tenth collection is a full one.
+    Some are still reachable then, so every tenth collection is a full one, as long as those take
+    less than a twentieth of the CPU time. They also traverse all that earlier tests have left.
     """
+    global _full_collection_due
     if not gc.isenabled():
         yield
         return
@@ -418,7 +424,10 @@ def collecting_afterwards() -> Iterator[None]:
     try:
         yield
     finally:
-        gc.collect(2 if gc.get_count()[2] >= 9 else 1)
+        gc.collect(1)
+        if gc.get_count()[2] >= 10 and (started := time.process_time()) >= _full_collection_due:
+            gc.collect()
+            _full_collection_due = started + 20 * (time.process_time() - started)
         gc.enable()
 
 
