@@ -20,7 +20,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 import testrun
-from tests.support import process, tiers, timing
+from tests.support import forked_starts, process, tiers, timing
 from tests.support.requirements import require_programs
 from tests.support.seeds import SEED_OFFSET
 
@@ -188,6 +188,20 @@ def _keep_priority():
         yield
 
 
+@pytest.fixture(scope="session")
+def fork_server():
+    with forked_starts.fork_server(process.NODE_ENVIRONMENT) as execute_child:
+        yield execute_child
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _fork_starts(request):
+    with pytest.MonkeyPatch.context() as patch:
+        if request.config.getoption("selection") and forked_starts.may_fork(request.node.nodeid):
+            patch.setattr("subprocess.Popen._execute_child", request.getfixturevalue("fork_server"))
+        yield
+
+
 @pytest.fixture(autouse=True)
 def _restore_log_levels():
     """A command that runs in this process sets them, which would change what later tests log."""
@@ -198,7 +212,13 @@ def _restore_log_levels():
             logger.setLevel(level)
 
 
-def pytest_collection_finish() -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
     """Keep the garbage collector from scanning thousands of collected tests again and again."""
-    gc.collect()
-    gc.freeze()
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.collect()
+        gc.freeze()
+        gc.enable()

@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 from tests.cluster.machines import Machine
 from tests.cluster.processes import ClusterNode
 from tests.e2e.appliance import Appliance
+from tests.support import forked_starts
 from tests.support.process import free_ports
 from tests.support.sigv4 import Reply
 from tests.support.waiting import until
@@ -35,6 +36,9 @@ def program(tree, preamble=""):
     `preamble` is Python code that runs first.
     """
     return (sys.executable, "-c", _LAUNCHER, str(tree), preamble)
+
+
+forked_starts.COMMANDS.append(program(ROOT))
 
 
 class TreeNode(ClusterNode):

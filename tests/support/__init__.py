@@ -4,6 +4,7 @@ Running a node:
 process             a real node in its own process
 node_fixtures       that node as the fixture `node`
 node_settings       a node's configuration
+forked_starts       a cheaper start of that process
 volume_process      a real node in a volume, as in the container image
 sparse_python       a real node on a Python without its optional parts
 
