@@ -29,7 +29,8 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             s3.put_object(Bucket="first", Key="a", Body=b"secret", ServerSideEncryption="AES256")
             assert list(tmp_path.rglob("cluster_keys*")) == [key_file]
             log_in(page, box, PASSWORD)
-            page.get_by_role("link", name="Show", exact=True).click(**SLOW)
+            # The warning that there is no backup has a link of the same name.
+            page.locator('.banner a[href="#/overview"]', has_text="Show").click(**SLOW)
             expect(page.get_by_role("heading", name="exists only on home")).to_be_visible(**SLOW)
             page.goto(f"{box.url}/#/settings/security")
             press(page, "Rotate the key")
