@@ -97,8 +97,7 @@ async def return_backup(name: Name, replaced_by: bytes = b"") -> bool:
             options = Options(
                 extent="undeleted" if is_backup(document, name.path) else "all", is_old=True
             )
-            with files.store.objects.storage.quotas.renaming(files.bucket):  # gvfs uploads now.
-                await files.rename(name.path, document, True, options)
+            await files.rename(name.path, document, True, options)
             return True
     return False
 

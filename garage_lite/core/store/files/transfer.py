@@ -224,7 +224,8 @@ class Transfers(Scope):
         with _as_reason():
             request = await self._rename(key, new_key, replace, deleted, options)
             (old,) = await watched.current(replaced) if replace else [None]
-            renamed = await rename(self.store.objects.storage, request, self._batches)
+            with self.store.objects.storage.quotas.renaming(self.bucket):
+                renamed = await rename(self.store.objects.storage, request, self._batches)
         if (
             old
             and renamed.version.has_data

@@ -275,6 +275,20 @@ def test_a_backup_that_is_being_deleted_counts_once(tmp_path, room, status, kept
 
 
 @slow
+def test_a_file_that_is_being_renamed_counts_once(tmp_path):
+    node = TreeNode(tmp_path, copies=1)
+    node.preamble = SLOW_RENAMES
+    with node.running(stop=False), closing(Space(node)) as space, ThreadPoolExecutor() as pool:
+        space.dav.ok("PUT", "a.txt", SAVES[0])
+        limit(space, 2 * SIZE)
+        move = pool.submit(space.drive().ok, "MOVE", "a.txt", to="a.txt~")
+        until(lambda: "under both names" in node.log.read_text())
+        assert space.dav.status("PUT", "c.txt", SAVES[2]) == 201
+        move.result()
+        assert (space.history("a.txt~"), space.history("c.txt")) == (SAVES[:1], SAVES[2:])
+
+
+@slow
 def test_the_storage_limit_refuses_a_save_at_its_upload(tmp_path):
     with NodeProcess(tmp_path).running(stop=False) as node, closing(Space(node)) as space:
         node.cli("node", "limit", "100MB")
