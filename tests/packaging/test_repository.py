@@ -182,7 +182,8 @@ def test_a_release_lists_and_signs_all_architectures(tmp_path: Path, key: str, m
     assert urls == [f"https://example.org/a/garage-lite-1.0-arm{x}.img.xz" for x in ("64", "hf")]
     subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=folder, check=True)
     page = (folder / "index.html").read_text()
-    files = {*os.listdir(folder), "apt/garage-lite.asc"} - {"index.html", "apt"}
+    assert (folder / "garage-lite.asc").read_text() == (folder / "apt/garage-lite.asc").read_text()
+    files = {*os.listdir(folder)} - {"index.html", "apt"}
     assert sorted(re.findall('href="(.*?)"', page)) == sorted(files)
     assert re.search(r"Pi 2 \(armhf\)</h2>\n<ul>\n.*armhf.img.xz.*Image to flash", page)
     summed = (folder / "SHA256SUMS").read_text()
