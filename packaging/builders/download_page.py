@@ -100,7 +100,9 @@ def write(folder: Path, version: str, url: str, earlier: Sequence[Path] = ()) ->
         machines=machines,
         licence=licences.OWN,
         keyring=repository.KEYRING,
-        others="".join(_item(path, path.name) for path in others),
+        others="".join(
+            _item(path, path.name) for path in others if path.name != repository.KEYRING
+        ),
     )
     (folder / "index.html").write_text(page)
 
