@@ -1,11 +1,13 @@
 """Tests the served manual, follows its guide, and takes the screenshots that it shows.
 
 To renew them, run this file with SCREENSHOTS=garage_lite/web/manual/images, and shrink them
-with `pngquant --force --ext .png`.
+with `pngquant --force --ext .png`. To avoid warnings about your machine, put `--basetemp` on a file
+system with a journal, and set SECOND_DISK to an empty folder on another disk.
 """
 
 from __future__ import annotations
 
+import os
 import random
 import re
 
@@ -30,7 +32,7 @@ from tests.e2e.browser import (
 )
 from tests.privileged.host import SimDisk
 
-VIEWPORT = {"width": 1200, "height": 680}
+VIEWPORT = {"width": 1280, "height": 720}
 FILES = {
     "Budget 2026.ods": 48_200,
     "Garden plan.pdf": 1_340_000,
@@ -100,6 +102,7 @@ def store_and_share(page):
     expect(page.get_by_text("5 files uploaded")).to_be_visible()
     page.reload()
     expect(page.locator(".name-cell")).to_have_text(list(FILES))
+    press(page, "Dismiss")  # The backup is a later step of the guide.
     shoot(page, "files")
     press(page, LOST)
     press(page.get_by_role("dialog"), "Share")
@@ -195,8 +198,8 @@ def restore_from_the_backup(page):
 
 
 def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
-    (tmp_path / "usb").mkdir()
-    disks = SimDisk("sda", model="Samsung T7"), usb_disk(tmp_path / "usb")
+    (usb := tmp_path / os.environ.get("SECOND_DISK", "usb")).mkdir(exist_ok=True)
+    disks = SimDisk("sda", model="Samsung T7"), usb_disk(usb)
     with (
         running_box(tmp_path / "box", *disks) as (box, _),
         opened(browser, viewport=VIEWPORT, reduced_motion="reduce") as (page, _),
