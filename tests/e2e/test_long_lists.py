@@ -131,7 +131,8 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     sent = requests_of(page)
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("100 of 1,001 shown")).to_be_visible()
-    warnings = [url for url in sent if url.endswith(("ListClusterTroubles", "GetBackupStatus"))]
+    banners = ("ListClusterTroubles", "GetBackupStatus", "/api/mass-changes")
+    warnings = [url for url in sent if url.endswith(banners)]
     assert len(warnings) == len(set(warnings)) and len(sent) - len(warnings) <= 3, sent
     check_fits(page)
     for _ in range(10):
