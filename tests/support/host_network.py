@@ -12,13 +12,23 @@ from contextlib import contextmanager
 from pathlib import Path
 
 _LOCK = Path(tempfile.gettempdir()) / f"garage-lite-test-addresses-{os.getuid()}.lock"
+_held = []
 
 
 @contextmanager
 def _locked(mode):
+    """flock lets new readers overtake a writer for ever, so they queue at a second lock. A process
+    that already has a page open skips the queue, because the writer is waiting for it."""
     with _LOCK.open("a") as file:
-        fcntl.flock(file, mode)
-        yield
+        with _LOCK.with_suffix(".queue").open("a") as queue:
+            if not _held:
+                fcntl.flock(queue, fcntl.LOCK_EX)
+            fcntl.flock(file, mode)
+        _held.append(file)
+        try:
+            yield
+        finally:
+            _held.remove(file)
 
 
 def stable_addresses():
