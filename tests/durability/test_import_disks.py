@@ -2,12 +2,10 @@
 
 import asyncio
 import contextlib
-import hashlib
 import os
 import subprocess
 import threading
 import time
-from pathlib import Path
 
 import pytest
 
@@ -65,7 +63,7 @@ async def plugged_in(site, kind, *, ejected=True):
     require_root("mount a disk")
     require_programs("mkntfs", "mkfs.exfat", "mount.exfat-fuse", KINDS[kind][0][0])
     image, top = site.folder.with_name("image"), site.folder
-    image.write_bytes(bytes({"xfs": 300, "btrfs": 128}.get(kind, 32) << 20))
+    system("truncate", "--size", {"xfs": "300M", "btrfs": "128M"}.get(kind, "32M"), image)
     system(*KINDS[kind][0], image)
     with contextlib.ExitStack() as stack:
         box = LoopBox(kind, system("losetup", "-f", "--show", image))
@@ -85,10 +83,10 @@ async def plugged_in(site, kind, *, ejected=True):
                 system("sync", "-f", top)
                 (top / "Été/1.jpg").touch()
                 system("sync", top / "Été/1.jpg")
-                pulled = image.read_bytes()
+                system("cp", image, pulled := image.with_name("pulled"))
         system("umount", top)
         if not ejected:
-            await asyncio.to_thread(Path(box.device).write_bytes, pulled)
+            system("dd", f"if={pulled}", f"of={box.device}", "bs=1M")
         system("sync", box.device)
         service = SimPrivilegedService(site.socket, box, {0}, mounts=str(top), idle=300)
         stack.callback(service.end)
@@ -104,13 +102,13 @@ async def plugged_in(site, kind, *, ejected=True):
 )
 async def test_a_disk_is_copied_and_no_byte_of_it_changes(site, kind, ejected):
     async with plugged_in(site, kind, ejected=ejected) as (image, _, access):
-        before = hashlib.sha256(image.read_bytes()).digest()
+        before = system("b2sum", image)
         for copied in (len(FILES) + 1, 0):
             await site.start(access)
             record = await site.ended()
             assert record.is_complete and record.report.sum().copied == copied, record
         assert bool(record.buckets[0].notes) != ejected
-    assert hashlib.sha256(image.read_bytes()).digest() == before
+    assert system("b2sum", image) == before
     assert {key: (await site.read(key)).body for key in FILES} == FILES
     assert float((await site.read("Été/0.jpg")).headers["x-amz-meta-mtime"]) == 1_234_567_890
 
