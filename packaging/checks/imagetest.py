@@ -186,6 +186,17 @@ class Box:
             require(time.monotonic() < last, f"no setup code within {START_SECONDS_MAX} s")
             time.sleep(1)
 
+    def until_notice(self) -> None:
+        """Like `until_code`, for a machine with a network.
+
+        A PC has its own kernel options, without `machines.PATIENCE`. On a busy host, systemd
+        therefore stops waiting for the serial port, and starts no login there.
+        """
+        if "Timed out waiting for device dev-ttyS0" in self.run("journalctl -b _PID=1"):
+            print("  the emulated serial port was late, so its login starts now", flush=True)
+            self.run("systemctl start serial-getty@ttyS0")
+        self.until("the setup code", lambda: b"Setup code: " in self.console.read_bytes())
+
     def until_answer(self, process: subprocess.Popen[bytes]) -> Reply:
         last = time.monotonic() + START_SECONDS_MAX
         while time.monotonic() < last:
@@ -291,7 +302,7 @@ class Box:
 
 def check_first_start(box: Box) -> str:
     """The first boot applied the settings and made a new identity. Returns the setup code."""
-    box.until("the setup code", lambda: b"Setup code: " in box.console.read_bytes())
+    box.until_notice()
     require(box.run("cat /etc/hostname") == NAME, "the name on the card was not taken")
     require(re.fullmatch(r"[0-9a-f]{32}", box.run("cat /etc/machine-id")) is not None, "no id")
     require("correct horse" not in box.run("cat /boot/firmware/*.toml"), "a secret is on the card")
@@ -482,7 +493,7 @@ def prove_updates(image: Path, directory: Path, key: Path) -> None:
         # The guest reaches only this port. QEMU can't forward its own address, so it gets another.
         forward = f"guestfwd=tcp:{RELEASE_HOST}-cmd:socat - TCP:127.0.0.1:{port}"
         with box.running(machine, "host=10.0.2.4", forward):
-            box.until("the setup code", lambda: b"Setup code: " in box.console.read_bytes())
+            box.until_notice()
             code = found(rb"Setup code: (\S+)", box.console.read_bytes())
             set_up(box, code, updates="install", utc_offset=str(night_offset(time.time())))
             selftest.check_writes(box.ports.s3)

@@ -68,7 +68,7 @@ chmod 600 friend/garage.toml
 
 def set_up(box: Box) -> None:
     """Use the box as its owner did with the earlier release."""
-    box.until("the setup code", lambda: b"Setup code: " in box.console.read_bytes())
+    box.until_notice()
     imagetest.set_up(box, SETUP_CODE, updates="off")
     box.submit("bucket", {"purpose": "other", "bucket": "first"})
     box.submit("finish", {})
@@ -185,7 +185,7 @@ def prove_new_card(box: Box, machine: list[str]) -> None:
     key = (box.directory / "key.pub").read_text().strip()
     box.put_on_card(CARD_TEMPLATE.name, f'setup_code = "{SETUP_CODE}"\nssh_key = "{key}"\n')
     with box.running([*machine, "-device", "i6300esb"]):
-        box.until("the setup code", lambda: b"Setup code: " in box.console.read_bytes())
+        box.until_notice()
         box.claim(SETUP_CODE, updates="off")
         place = found(rb'value="(disk:sda-[0-9a-f]+)"', box.get("/setup/storage").body)
         box.submit("storage", {"place": place})
