@@ -381,7 +381,7 @@ def test_after_a_power_cut_nothing_referenced_is_gone_and_nothing_else_stays() -
         return node
 
     async def after(files: object, marks: list[object]) -> None:
-        node = await open_node(files)  # type: ignore[arg-type]
+        node = await open_node(files)
         await node.settle(30)
         for number in range(3):
             block = named(noise(number, 40))
