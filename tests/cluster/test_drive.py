@@ -1,5 +1,6 @@
 """A drive on the nodes of a cluster: without a quorum, in another mode, and beside older nodes."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from threading import Barrier
@@ -10,14 +11,24 @@ from tests.cluster.processes import ProcessCluster, start_together
 from tests.release.nodes import TreeNode
 from tests.release.released_code import shared_tree
 from tests.support.waiting import until
-from tests.web.console.dav.client import FINDER, Space
+from tests.web.console.dav.client import FINDER, SLOW_RENAMES, Space
 from tests.web.console.dav.habits import AGENTS, DATE, explorer, finder, office, replay
 from tests.web.console.visitor import boto_for
 
+SLOW_DISK = """
+import time
+from garage_lite.core.disk.fs.files import JournalFile
+write_at = JournalFile.write_at
+JournalFile.write_at = lambda *arguments: time.sleep(0.3) or write_at(*arguments)
+"""
+
 
 @contextmanager
-def three_nodes(tmp_path_factory, settings="", release=None):
+def three_nodes(tmp_path_factory, settings="", release=None, slow_disk=None):
     cluster = ProcessCluster([TreeNode(tmp_path_factory.mktemp("node")) for _ in range(3)])
+    if slow_disk is not None:
+        cluster.nodes[0].preamble = SLOW_RENAMES
+        cluster.nodes[slow_disk].preamble += SLOW_DISK
     for node in cluster.nodes:
         node.extra_settings = settings
         node.configure()
@@ -85,6 +96,35 @@ def test_the_quorum_is_lost_before_each_request_of_each_save(tmp_path_factory):
             until(lambda: first.connections() == 2 and space.dav.status("PUT", "probe") < 300)
             barrier.wait()
             assert [each.result() for each in saves] == [[b"old", b"saved"]] * len(cases)
+
+
+@pytest.mark.parametrize("slow_disk", [0, 1])
+def test_a_save_fits_while_a_replica_has_the_file_under_both_names(tmp_path_factory, slow_disk):
+    saves = [bytes([number]) * 10_000 for number in range(4)]
+    with three_nodes(tmp_path_factory, slow_disk=slow_disk) as (nodes, space):
+        space.dav.ok("PUT", "a.txt", saves[0])
+        for count, content in enumerate(saves[1:], 2):
+            nodes[0].asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": count * 10_000}})
+            space.dav.ok("MOVE", "a.txt", to="a.txt~")
+            space.dav.ok("PUT", "a.txt", content)
+            space.dav.ok("DELETE", "a.txt~")
+        assert space.dav.status("PUT", "more", b"x") == 507
+        assert space.history("a.txt") == saves
+
+
+def test_an_upload_fits_while_another_node_renames_a_file(tmp_path_factory):
+    with three_nodes(tmp_path_factory, slow_disk=2) as (nodes, space), ThreadPoolExecutor() as pool:
+        other = space.drive(node=nodes[1])
+        nodes[1].asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": 20_000}})
+        space.dav.ok("PUT", "a.txt", bytes(10_000))
+        move = pool.submit(space.dav.ok, "MOVE", "a.txt", to="b.txt")
+        until(lambda: "under both names" in nodes[0].log.read_text())
+        assert other.status("PUT", "c.txt", bytes(10_000)) == 201
+        move.result()
+        started = time.monotonic()
+        assert [other.status("PUT", "more", b"x") for _ in range(10)] == [507] * 10
+        assert time.monotonic() - started < 25  # Only the first refusal takes five seconds.
+        assert space.keys() == ["b.txt", "c.txt"]
 
 
 def test_without_conditional_writes_a_move_is_refused_whole(tmp_path_factory):

@@ -162,6 +162,8 @@ class RefusedUpload(NamedTuple):
     entries: int
     at_ms: int = 0
     """When the health check first saw it."""
+    used: int = -1
+    """The bytes of all versions at the refusal, if they are known."""
 
     def still_needs(self, size_max: int | None, now_ms: int) -> Growth:
         """Return the room that ends the warning. Once nobody tries any more, a hundredth of the

@@ -39,6 +39,9 @@ from garage_lite.core.store.objects.requests import Body
 WAIT_SECONDS: Final = 10.0
 """How long a write waits for others whose reservations are in its way. They may fail, or may be
 counted twice because they are just ending."""
+_CLUSTER_PAUSES_S: Final = (0.5, 0.5, 1.0, 1.0, 2.0)
+"""In a cluster, an upload that does not fit is checked again after each of these. The usage is
+too high during another node's rename, and while a replica has not yet stored a removal."""
 _WRITTEN_BYTES_MIN: Final = 16 * MIB
 """Concurrent overwrites may together write this much, or else as much as the quota."""
 _METER_BYTES: Final = 256 * KIB
@@ -102,6 +105,11 @@ class Quotas:
         """Return the bucket from this node's catalog if it has a quota."""
         row = self._tables.durable().get(catalog_row(Table.BUCKET, bucket))
         return None if row is None else _if_limited(bucket, row)
+
+    def may_overcount(self, name: str, usage: Usage) -> bool:
+        """A usage with which this quota has already refused an upload is taken as correct."""
+        known = self.refused.get(name)
+        return not (self._tables.single_node or (known and known.used == usage.version_bytes))
 
     async def usage(self, bucket: BucketId) -> Usage:
         """Return what counts against the bucket's quotas. Raises QuorumNotReached."""
@@ -242,6 +250,7 @@ class _Share:
     async def set(self, measure: Measure) -> None:
         writes, loop = self._writes, asyncio.get_running_loop()
         deadline, is_repeated = loop.time() + WAIT_SECONDS, False
+        pauses = list(_CLUSTER_PAUSES_S if self._upload_to else ())
         while True:
             released = writes.released
             usage, growth = await self._quotas.usage_beside(self._limit.buckets, measure)
@@ -250,6 +259,9 @@ class _Share:
             except QuotaExceeded:
                 if writes.renames and loop.time() < deadline:
                     await self._wait(deadline)
+                    continue
+                if pauses and self._quotas.may_overcount(self._limit.name, usage):
+                    await asyncio.sleep(pauses.pop(0))
                     continue
                 if is_repeated or (writes.count == 1 and writes.released is released):
                     self._note(usage, growth, is_refused=True)
@@ -282,7 +294,9 @@ class _Share:
         refused, is_new = self._quotas.refused, self.growth == Growth()
         known = refused.get(name)
         if is_refused and (known or len(refused) < _REFUSED_MAX):
-            refused[name] = RefusedUpload(self._upload_to, size, growth.entries)
+            refused[name] = RefusedUpload(
+                self._upload_to, size, growth.entries, used=usage.version_bytes
+            )
         elif known and is_new and size >= known.size and growth.entries >= known.entries:
             del refused[name]
 

@@ -16,6 +16,16 @@ FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/24.4.0 (arm64)"
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.22631"
 OFFICE = "Microsoft Office Word 2014"
 ENCRYPTED = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
+SLOW_RENAMES = """
+import asyncio
+from garage_lite.core.store.versions.rename import _Rename
+move_history = _Rename._move_history
+async def slowly(*arguments):
+    print("under both names", flush=True)
+    await asyncio.sleep(1)
+    return await move_history(*arguments)
+_Rename._move_history = slowly
+"""
 _NUMBERS = count()
 
 

@@ -13,7 +13,7 @@ from tests.e2e.client import Client
 from tests.release.nodes import TreeNode
 from tests.support.process import NodeProcess
 from tests.support.waiting import until
-from tests.web.console.dav.client import ENCRYPTED, OFFICE, Space
+from tests.web.console.dav.client import ENCRYPTED, OFFICE, SLOW_RENAMES, Space
 from tests.web.console.dav.habits import AGENTS, davfs2, office, replay, vim
 from tests.web.console.visitor import link_status, new_member
 
@@ -21,16 +21,6 @@ SIZE = 10_000
 SAVES = [bytes([number]) * SIZE for number in range(3)]
 HIDDEN = ".fuse_hidden0000000d00000001"
 """libfuse moves a file there if it is deleted while open, and deletes it after the close."""
-SLOW_RENAMES = """
-import asyncio
-from garage_lite.core.store.versions.rename import _Rename
-move_history = _Rename._move_history
-async def slowly(*arguments):
-    print("under both names", flush=True)
-    await asyncio.sleep(1)
-    return await move_history(*arguments)
-_Rename._move_history = slowly
-"""
 slow = pytest.mark.tier("slow")
 
 
