@@ -113,6 +113,12 @@ def _only_name(key: bytes, version: ObjectVersion | VersionEntry) -> bytes:
     return b"" if RENAMED_FROM in attributes.entries else key
 
 
+def would_skip_bin(source: Name, target: Name) -> bool:
+    """A move between buckets writes a new file, which `discard` can't tell from an editor's."""
+    before, after = (is_lock_file(one.path) or is_swap_file(one.path) for one in (source, target))
+    return bool(after and not before) and source.files.bucket.id != target.files.bucket.id
+
+
 async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool = False) -> bool:
     """Remove an editor's lock or swap file or an empty temporary file without using the bin, and
     return True. It must have only versions that this key has written under this name."""
