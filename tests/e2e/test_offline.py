@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from playwright.sync_api import Browser, expect
 
@@ -43,7 +45,7 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
 
         for node in others:
             node.freeze()
-        banner = page.locator(".banner")
+        banner = page.locator(".banner", has_text=re.compile("if you allow it|Read-only"))
         expect(banner).to_contain_text("if you allow it in the settings", timeout=60_000)
         banner.get_by_role("link").click()
         page.get_by_label("Let this home read its files").click()
@@ -92,5 +94,6 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
 
         for node in others:
             node.thaw()
-        expect(banner).to_have_count(0, timeout=90_000)
+        expect(page.locator(".banner", has_text="backup")).to_be_visible(timeout=90_000)
+        expect(banner).to_have_count(0)
         expect(page.get_by_role("button", name="New folder")).to_be_visible()
