@@ -1,3 +1,5 @@
+"""The order in which test processes get the lock on the addresses of this machine."""
+
 import subprocess
 import sys
 from contextlib import ExitStack
