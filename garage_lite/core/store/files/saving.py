@@ -115,8 +115,9 @@ def _only_name(key: bytes, version: ObjectVersion | VersionEntry) -> bytes:
 
 def would_skip_bin(source: Name, target: Name) -> bool:
     """A move between buckets writes a new file, which `discard` can't tell from an editor's."""
-    before, after = (is_lock_file(one.path) or is_swap_file(one.path) for one in (source, target))
-    return bool(after and not before) and source.files.bucket.id != target.files.bucket.id
+    kinds = is_lock_file, is_swap_file
+    becomes_one = any(is_kind(target.path) and not is_kind(source.path) for is_kind in kinds)
+    return becomes_one and source.files.bucket.id != target.files.bucket.id
 
 
 async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool = False) -> bool:

@@ -110,15 +110,17 @@ def test_a_temporary_name_is_no_way_to_destroy_a_file(space, name):
     assert b"only copy" in space.history(name)
 
 
-@pytest.mark.parametrize("name", ["~$a.doc", ".~lock.a.odt#", ".a.swp"])
-def test_a_file_from_another_bucket_does_not_become_an_editors_file(space, name):
+@pytest.mark.parametrize(
+    ("old", "name"), [("a", "~$a.doc"), ("a", ".~lock.a.odt#"), ("a", ".a.swp"), ("~$a", ".a.swp")]
+)
+def test_a_file_from_another_bucket_does_not_become_an_editors_file(space, old, name):
     space.client.create_bucket(Bucket=(other := f"{space.name}-other"))
     dav, target = space.drive(), f"{space.name}/{name}"
     dav.top = ""
-    for each in ("thesis", name):
+    for each in (old, name):
         dav.ok("PUT", f"{other}/{each}", b"only copy")
-    assert dav.status("MOVE", f"{other}/thesis", to=target) == 403
-    assert space.keys() == [] and dav.ok("GET", f"{other}/thesis").body == b"only copy"
+    assert dav.status("MOVE", f"{other}/{old}", to=target) == 403
+    assert space.keys() == [] and dav.ok("GET", f"{other}/{old}").body == b"only copy"
     assert dav.status("MOVE", f"{other}/{name}", to=target) == 201
 
 
