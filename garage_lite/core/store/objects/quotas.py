@@ -260,6 +260,8 @@ class _Share:
                 if writes.renames and loop.time() < deadline:
                     await self._wait(deadline)
                     continue
+                if writes.renames and self._upload_to:
+                    raise Unavailable("a rename is using part of the quota; try again") from None
                 if pauses and self._quotas.may_overcount(self._limit.name, usage):
                     await asyncio.sleep(pauses.pop(0))
                     continue
@@ -329,7 +331,7 @@ class Reservation:
     async def set(self, measure: Measure) -> None:
         """Reserve `measure()` instead of what was reserved so far. It runs beside other reads.
 
-        Raises QuotaExceeded, or Unavailable if too many overwrites are in progress.
+        Raises QuotaExceeded, or Unavailable if overwrites or a slow rename are in the way.
         """
         for share in self._shares:
             await share.set(measure)
