@@ -18,6 +18,13 @@ is_temp_file: Final = re.compile(
 ).search
 is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
 is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
+is_editor_content: Final = re.compile(
+    rb"b0(VIM|nano) |\0\0\0.Kate Swap File"
+    rb"|(?=.*\0)[\0-\x36].{53,164}\Z"  # Office: the length of a user's name, and the padded name
+    rb"|[^\n]*,\d\d\.\d\d\.\d{4} \d\d:\d\d,[^\n]*;\Z",  # LibreOffice: user, time and profile
+    re.DOTALL,
+).match
+"""Recognizes a swap or lock file by its first KiB."""
 _is_in_repository: Final = re.compile(
     rb"(^|/)([^/.]*[0-9a-f]{32}[^/.]*|duplicati-[^/]+)\Z|\.(git|sparsebundle)/"
 ).search

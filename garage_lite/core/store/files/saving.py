@@ -9,19 +9,25 @@ to the document as an old version. Names are only hints: a wrong guess loses no 
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from itertools import takewhile
 from posixpath import splitext
 from typing import Final
 
-from garage_lite.core.errors import AccessDenied, DiskFull
+from garage_lite.core.errors import AccessDenied, DiskFull, GarageLiteError
 from garage_lite.core.limits import KIB
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import Headers
 from garage_lite.core.model.former_names import FORMER_NAMES, key_at, renamed_us
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
-from garage_lite.core.model.system_files import is_lock_file, is_swap_file, is_temp_file
+from garage_lite.core.model.system_files import (
+    is_editor_content,
+    is_lock_file,
+    is_swap_file,
+    is_temp_file,
+)
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.transfer import NotTransferred
 from garage_lite.core.store.files.tree import Name
@@ -113,11 +119,14 @@ def _only_name(key: bytes, version: ObjectVersion | VersionEntry) -> bytes:
     return b"" if RENAMED_FROM in attributes.entries else key
 
 
-def would_skip_bin(source: Name, target: Name) -> bool:
-    """A move between buckets writes a new file, which `discard` can't tell from an editor's."""
-    kinds = is_lock_file, is_swap_file
-    becomes_one = any(is_kind(target.path) and not is_kind(source.path) for is_kind in kinds)
-    return becomes_one and source.files.bucket.id != target.files.bucket.id
+async def _has_editor_content(name: Name, entry: VersionEntry) -> bool:
+    objects, bucket = name.files.store.objects, name.files.bucket.id
+    try:
+        version = await objects.head(bucket, name.key, entry.version_id)
+        stream = await objects.read(bucket, version, 0, min(version.size, KIB))
+        return bool(is_editor_content(b"".join([chunk async for chunk in stream])))
+    except GarageLiteError:  # What can't be read goes to the bin.
+        return False
 
 
 async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool = False) -> bool:
@@ -138,6 +147,9 @@ async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool
         and _only_name(key, each) == own
     ]
     if not wanted or not len(wanted) + keeps_current == len(found) < limit:
+        return False
+    checks = [_has_editor_content(name, each) for each in found[keeps_current:] if each.size]
+    if not all(await asyncio.gather(*checks)):
         return False
     results = await files.store.objects.delete_many(files.bucket, wanted)
     return not any(isinstance(each, Exception) for each in results)

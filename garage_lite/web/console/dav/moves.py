@@ -116,8 +116,6 @@ class _Jobs:
         run, headers = self._draft(kind, source, target), type_headers(target)
         if (record := self._active(asked := run.record.request)) is not None:
             return await self._finish(record)
-        if kind is Kind.MOVE and saving.would_skip_bin(source, target):
-            raise DavError(403, "Editors' files with such a name skip the bin. Choose another.")
         is_save = kind is Kind.MOVE and saving.may_be_save(source, target, headers)
         if target.exists and not replace:
             raise PreconditionFailed("The destination exists.")

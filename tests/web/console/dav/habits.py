@@ -6,6 +6,7 @@ a generator that yields the arguments of `Dav.call`, with the expected statuses,
 
 from tests.web.console.dav.client import EXPLORER, FINDER, OFFICE, date_body, lock_body
 
+WORD_LOCK = b"\3Ann".ljust(54, b"\0") + "\3Ann".encode("utf-16-le").ljust(108, b"\0")
 DATE = "Sun, 09 Sep 2001 01:46:40 GMT"
 
 
@@ -42,7 +43,7 @@ def finder(name, content):
 
 def office(name, content):
     token = yield from locked(name)
-    yield step("PUT", f"~${name}", [201], b"Ann")
+    yield step("PUT", f"~${name}", [201], WORD_LOCK)
     temporary = yield from locked("A1B2.tmp", 201)
     yield step("PUT", "A1B2.tmp", [204], content, Lock_Token=temporary)
     yield step("PROPPATCH", "A1B2.tmp", [207], date_body(DATE))

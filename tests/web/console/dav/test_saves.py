@@ -14,13 +14,22 @@ from tests.release.nodes import TreeNode
 from tests.support.process import NodeProcess
 from tests.support.waiting import until
 from tests.web.console.dav.client import ENCRYPTED, OFFICE, SLOW_RENAMES, Space
-from tests.web.console.dav.habits import AGENTS, davfs2, office, replay, vim
+from tests.web.console.dav.habits import AGENTS, WORD_LOCK, davfs2, office, replay, vim
 from tests.web.console.visitor import link_status, new_member
 
 SIZE = 10_000
 SAVES = [bytes([number]) * SIZE for number in range(3)]
 HIDDEN = ".fuse_hidden0000000d00000001"
 """libfuse moves a file there if it is deleted while open, and deletes it after the close."""
+EDITOR_FILES = {
+    "4913": b"",
+    ".a.swp": b"b0VIM 9.0".ljust(12288, b"\0"),
+    ".b.swp": b"b0nano 7.2".ljust(1024, b"\0"),
+    ".a.kate-swp": b"\0\0\0\x12Kate Swap File 2.0",
+    "~$a.doc": WORD_LOCK,
+    "~$a.xlsx": b"\3Ann".ljust(55) + "\3Ann".ljust(55).encode("utf-16-le"),
+    ".~lock.a.odt#": b",ann,laptop,31.12.2026 09:05,file:///home/ann/.config/libreoffice/4;",
+}
 slow = pytest.mark.tier("slow")
 
 
@@ -67,7 +76,7 @@ def test_a_save_needs_room_only_for_its_upload(space, habit, name):
     dav = space.drive(AGENTS[habit])
     dav.ok("PUT", name, SAVES[0])
     for number in (1, 2):
-        limit(space, (number + 1) * SIZE + 10)
+        limit(space, (number + 1) * SIZE + len(WORD_LOCK))
         replay(dav, habit, name, SAVES[number])
     assert space.history(name) == SAVES and all_keys(space) == [name]
 
@@ -110,18 +119,28 @@ def test_a_temporary_name_is_no_way_to_destroy_a_file(space, name):
     assert b"only copy" in space.history(name)
 
 
-@pytest.mark.parametrize(
-    ("old", "name"), [("a", "~$a.doc"), ("a", ".~lock.a.odt#"), ("a", ".a.swp"), ("~$a", ".a.swp")]
-)
-def test_a_file_from_another_bucket_does_not_become_an_editors_file(space, old, name):
+@pytest.mark.parametrize("method", ["PUT", "COPY", "MOVE"])
+@pytest.mark.parametrize("name", ["~$a.doc", ".~lock.a.odt#", ".a.swp"])
+def test_a_document_with_the_name_of_an_editors_file_goes_to_the_bin(space, name, method):
     space.client.create_bucket(Bucket=(other := f"{space.name}-other"))
-    dav, target = space.drive(), f"{space.name}/{name}"
+    dav, target, text = space.drive(), f"{space.name}/{name}", b"1. the only copy, " * 9
     dav.top = ""
-    for each in (old, name):
-        dav.ok("PUT", f"{other}/{each}", b"only copy")
-    assert dav.status("MOVE", f"{other}/{old}", to=target) == 403
-    assert space.keys() == [] and dav.ok("GET", f"{other}/{old}").body == b"only copy"
-    assert dav.status("MOVE", f"{other}/{name}", to=target) == 201
+    dav.ok("PUT", target if method == "PUT" else f"{other}/a", text)
+    if method != "PUT":
+        dav.ok(method, f"{other}/a", to=target)
+    dav.ok("PUT", target, EDITOR_FILES[name])
+    dav.ok("DELETE", target)
+    assert space.keys() == [] and space.history(name) == [text, EDITOR_FILES[name]]
+
+
+def test_an_encrypted_swap_file_skips_the_bin_only_if_the_node_can_read_it(space):
+    content = EDITOR_FILES[".a.swp"]
+    space.s3("put_object", Key=".a.swp", Body=content, ServerSideEncryption="AES256")
+    secret = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+    space.s3("put_object", Key=".b.swp", Body=content, **secret)
+    for name in (".a.swp", ".b.swp"):
+        space.dav.ok("DELETE", name)
+    assert space.keys() == [] and all_keys(space) == [".b.swp"]
 
 
 def test_a_temporary_file_with_content_of_its_own_goes_to_the_bin(space):
@@ -132,7 +151,7 @@ def test_a_temporary_file_with_content_of_its_own_goes_to_the_bin(space):
 
 
 @pytest.mark.parametrize("is_reused", [False, True])
-@pytest.mark.parametrize(("name", "content"), [("4913", b""), (".a.swp", b"swap"), ("~$a", b"me")])
+@pytest.mark.parametrize(("name", "content"), EDITOR_FILES.items(), ids=list(EDITOR_FILES))
 def test_an_editors_file_that_is_deleted_while_open_skips_the_bin(space, name, content, is_reused):
     space.store("a")
     space.dav.ok("PUT", name, content)
@@ -192,7 +211,7 @@ def test_a_member_who_may_not_delete_versions_saves_likewise(space):
     space.dav.ok("MKCOL", "shared")
     space.dav.ok("PUT", "shared/a.doc", SAVES[0])
     dav.top += "shared/"
-    limit(space, 3 * SIZE + 10)
+    limit(space, 3 * SIZE + len(WORD_LOCK))
     for content in SAVES[1:]:
         replay(dav, office, "a.doc", content)
     assert space.history("shared/a.doc") == SAVES and all_keys(space) == ["shared/", "shared/a.doc"]
@@ -290,6 +309,21 @@ def test_a_file_that_is_being_renamed_counts_once(tmp_path):
         assert space.dav.status("PUT", "c.txt", SAVES[2]) == 201
         move.result()
         assert (space.history("a.txt~"), space.history("c.txt")) == (SAVES[:1], SAVES[2:])
+
+
+@slow
+def test_an_upload_may_be_repeated_if_a_rename_outlasts_its_wait(tmp_path):
+    node = TreeNode(tmp_path, copies=1)
+    node.preamble = SLOW_RENAMES.replace("sleep(1)", "sleep(14)")
+    with node.running(stop=False), closing(Space(node)) as space, ThreadPoolExecutor() as pool:
+        space.dav.ok("PUT", "a", SAVES[0])
+        limit(space, 2 * SIZE)
+        move = pool.submit(space.drive().ok, "MOVE", "a", to="a~")
+        until(lambda: "under both names" in node.log.read_text())
+        assert space.dav.status("PUT", "c", SAVES[2]) == 503
+        move.result()
+        assert space.dav.status("PUT", "c", SAVES[2]) == 201
+        assert (space.history("a~"), space.history("c")) == (SAVES[:1], SAVES[2:])
 
 
 @slow
