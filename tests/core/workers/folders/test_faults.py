@@ -1,4 +1,4 @@
-"""Tests jobs on folders with a clock that is set, and with a disk that hangs."""
+"""Tests jobs on folders with a clock that is set, and with disks that hang or are full."""
 
 import asyncio
 import random
@@ -10,10 +10,10 @@ from garage_lite.core.workers.folders import run as runs
 from garage_lite.core.workers.folders import tasks
 from tests.core.workers.folders.household import Household, problems, simulated, single_node
 from tests.disks.hung_node import faulty_host, hung_node
-from tests.sim.cases.scripted import BUCKET, VERSIONED
+from tests.sim.cases.scripted import BUCKET, VERSIONED, at, run_on
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
-from tests.support.objects import put
+from tests.support.objects import Bytes, put
 from tests.support.waiting import until_async
 
 pytestmark = pytest.mark.tier("slow")
@@ -96,3 +96,25 @@ async def test_a_job_outlasts_a_hung_disk(monkeypatch, kind, path):
         old, new = (dict.fromkeys((f"{top}/{n}" for n in "123"), content) for top in "ab")
         expected = {"move": new, "copy": old | new}.get(kind, {})
         assert (await h.files(), await h.files(BUCKET)) == (expected, new if to else {})
+
+
+def test_a_deletion_that_waits_for_space_in_a_cluster_keeps_what_is_written_first():
+    async def test(cluster):
+        h = Household(cluster.nodes[0].running, BUCKET)
+        await at(cluster, 0, lambda _: h.put("a/1", "a/2"))
+        await asyncio.sleep(10)
+        for sim in cluster.nodes:
+            sim.files.capacity = sim.files.used_bytes()
+            assert "disk full" in await sim.run(lambda node: node.space.refusal())
+        job = await at(cluster, 0, lambda _: h.start("delete", "a/"))
+        await asyncio.sleep(600)
+        assert "disk full" in str(h.jobs.run_of(job).waiting)
+        for sim in cluster.nodes:
+            sim.files.capacity = 1 << 40
+        for key in (b"a/2", b"a/3"):
+            await at(cluster, 1, put, BUCKET, key, Bytes(b"later"))
+        assert job.is_active and not job.done.files
+        assert (await at(cluster, 0, lambda _: h.ended(job))).done.files == 1
+        assert await at(cluster, 0, lambda _: h.files()) == {"a/2": "later", "a/3": "later"}
+
+    run_on(test)
