@@ -19,9 +19,9 @@ is_temp_file: Final = re.compile(
 is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
 is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
 is_editor_content: Final = re.compile(
-    rb"b0(VIM|nano) |\0\0\0.Kate Swap File"
+    rb"b0(VIM|nano) [\w.]+\0|\0\0\0.Kate Swap File"
     rb"|(?=.*\0)[\0-\x36].{53,164}\Z"  # Office: the length of a user's name, and the padded name
-    rb"|[^\n]*,\d\d\.\d\d\.\d{4} \d\d:\d\d,[^\n]*;\Z",  # LibreOffice: user, time and profile
+    rb"|[^\n]*,\d\d\.\d\d\.\d{4} \d\d:\d\d,file:[^\n]*;\Z",  # LibreOffice: user, time and profile
     re.DOTALL,
 ).match
 """Recognizes a swap or lock file by its first KiB."""

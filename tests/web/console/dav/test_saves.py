@@ -133,6 +133,16 @@ def test_a_document_with_the_name_of_an_editors_file_goes_to_the_bin(space, name
     assert space.keys() == [] and space.history(name) == [text, EDITOR_FILES[name]]
 
 
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [(".a.swp", b"b0VIM is how they start"), (".~lock.a#", b"Ann,Rome,01.02.2020 10:00,owes 5;")],
+)
+def test_a_text_that_resembles_an_editors_file_goes_to_the_bin(space, name, text):
+    space.dav.ok("PUT", name, text)
+    space.dav.ok("DELETE", name)
+    assert space.keys() == [] and space.history(name) == [text]
+
+
 def test_an_encrypted_swap_file_skips_the_bin_only_if_the_node_can_read_it(space):
     content = EDITOR_FILES[".a.swp"]
     space.s3("put_object", Key=".a.swp", Body=content, ServerSideEncryption="AES256")
