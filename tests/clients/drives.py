@@ -157,7 +157,7 @@ def rclone(drive):
     """Debian's rclone 1.60 does not know the vendor `rclone`, and sends no dates to `other`."""
     require_programs("rclone")
     settings = f"url={drive.url}", "vendor=owncloud", f"user={drive.user}", f"pass={drive.password}"
-    drive.run("rclone", "config", "create", "box", "webdav", *settings)
+    drive.run("rclone", "config", "create", "box", "webdav", *settings, "--obscure")
     yield Rclone(drive)
 
 
