@@ -89,6 +89,20 @@ def test_a_folder_is_copied_renamed_and_deleted(drive, connect, folder, tmp_path
     assert dated == {rclone: files, cadaver: set()}.get(connect, {"dated"})
 
 
+@pytest.mark.parametrize("drive", ["account"], indirect=True)
+def test_rclone_logs_in_with_an_ordinary_key(drive, node, tmp_path):
+    """Without `--obscure`, rclone takes so long a secret for one that is already obscured."""
+    key = node.create_key("website")
+    drive.user, drive.password = key.access_key, key.secret_key
+    bucket = node.asked(f"GetBucketInfo?globalAlias={drive.bucket}")["id"]
+    rights = {"accessKeyId": drive.user, "permissions": {"read": True, "write": True}}
+    node.asked("AllowBucketKey", {"bucketId": bucket, **rights})
+    (page := tmp_path / "page").write_bytes(b"Hello")
+    with rclone(drive) as client:
+        client.put(page, "index.html")
+    assert drive.history("index.html") == [b"Hello"]
+
+
 def test_rclone_copies_only_what_has_changed(drive, folder):
     before = (folder / "small.txt").read_bytes()
     with rclone(drive) as client:
