@@ -37,7 +37,8 @@ BOARDS: Final = {
         ("qemu-system-arm", "-M", "virt,highmem=off", "-cpu", "cortex-a7"),
     ),
 }
-SECONDS_MAX: Final = 1800
+SECONDS_MAX: Final = 3600
+"""With half a core of a slow host, the self-test can take over half an hour."""
 PASSED: Final = "board: all passed"
 INIT: Final = f"""\
 #!/bin/busybox sh
@@ -101,13 +102,22 @@ def try_on_board(arch: str, program: Path) -> None:
         *("-kernel", work / "kernel", "-initrd", work / "files"),
         *("-append", "console=ttyAMA0 quiet panic=-1"),
     ]
-    done = subprocess.run(
-        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=SECONDS_MAX
-    )
-    said = done.stdout.decode(errors="replace").replace("\r", "")
+    require_pass(command, program.name)
+
+
+def require_pass(command: list[str | Path], name: str) -> None:
+    """Run the emulator, show its console, and exit unless the self-test has passed."""
+    try:
+        output = subprocess.run(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, timeout=SECONDS_MAX
+        ).stdout
+        outcome = "failed"
+    except subprocess.TimeoutExpired as late:
+        output, outcome = late.stdout or b"", f"did not finish within {SECONDS_MAX} s"
+    said = output.decode(errors="replace").replace("\r", "")
     print(said, file=sys.stderr)
     if PASSED not in said:
-        raise SystemExit(f"{program.name} failed on an emulated board")
+        raise SystemExit(f"{name} {outcome} on an emulated board")
 
 
 def main() -> None:

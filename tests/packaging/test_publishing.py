@@ -76,3 +76,12 @@ def test_only_a_complete_release_replaces_only_a_release(tmp_path: Path) -> None
         pass
     assert (output / "garage-lite.update").read_text() == "2"
     assert list(tmp_path.iterdir()) == [output]
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize(("end", "outcome"), [("true", "failed"), ("sleep 60", "did not finish")])
+def test_a_board_that_does_not_pass_shows_how_far_it_came(end, outcome, monkeypatch, capsys):
+    monkeypatch.setattr(boardtest, "SECONDS_MAX", 3)
+    with pytest.raises(SystemExit, match=f"^the program {outcome}"):
+        boardtest.require_pass(["sh", "-c", f"echo ready in 9 s; exec {end}"], "the program")
+    assert "ready in 9 s" in capsys.readouterr().err
