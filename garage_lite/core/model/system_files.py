@@ -18,13 +18,11 @@ is_temp_file: Final = re.compile(
 ).search
 is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
 is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
-is_editor_content: Final = re.compile(
-    rb"b0(VIM|nano) [\w.]+\0|\0\0\0.Kate Swap File"
-    rb"|(?=.*\0)[\0-\x36].{53,164}\Z"  # Office: the length of a user's name, and the padded name
-    rb"|[^\n]*,\d\d\.\d\d\.\d{4} \d\d:\d\d,file:[^\n]*;\Z",  # LibreOffice: user, time and profile
-    re.DOTALL,
-).match
-"""Recognizes a swap or lock file by its first KiB."""
+_is_swap_content: Final = re.compile(rb"b0(VIM|nano) [\w.]+\0|\0\0\0.Kate Swap File").match
+_is_libreoffice_lock: Final = re.compile(rb".*,\d\d\.\d\d\.\d{4} \d\d:\d\d,file:.*;").fullmatch
+_OFFICE_NAME_MAX: Final = 52
+_OFFICE_UTF16_OFFSETS: Final = {162: 54, 165: 55}
+"""By the size of the lock file: Word's, and that of Excel and PowerPoint."""
 _is_in_repository: Final = re.compile(
     rb"(^|/)([^/.]*[0-9a-f]{32}[^/.]*|duplicati-[^/]+)\Z|\.(git|sparsebundle)/"
 ).search
@@ -34,6 +32,25 @@ def is_auxiliary(key: bytes) -> bool:
     """Return whether programs routinely delete such a file, as restic does when it prunes."""
     tests = is_system_file, is_temp_file, is_lock_file, is_swap_file, _is_in_repository
     return any(test(key) for test in tests)
+
+
+def is_editor_content(key: bytes, first_kib: bytes) -> bool:
+    """Return whether a swap or lock file has the format that belongs to its name."""
+    if is_swap_file(key):
+        return bool(_is_swap_content(first_kib))
+    if key.rpartition(b"/")[2].startswith(b"~$"):
+        return _is_office_lock(first_kib)
+    return bool(_is_libreoffice_lock(first_kib))
+
+
+def _is_office_lock(content: bytes) -> bool:
+    """It has the user's name twice, each after its length: as padded bytes, and as UTF-16."""
+    offset = _OFFICE_UTF16_OFFSETS.get(len(content))
+    if offset is None:
+        return False
+    lengths = content[0], int.from_bytes(content[offset : offset + 2], "little")
+    is_padded = not content[1 + content[0] : offset].strip(b"\0 ")
+    return is_padded and all(0 < length <= _OFFICE_NAME_MAX for length in lengths)
 
 
 def is_system_file(key: bytes) -> bool:

@@ -40,6 +40,8 @@ _SAVE_US: Final = 3_600_000_000
 """A file that may be no backup is treated as one only for this long."""
 _SHORT_VERSIONS: Final = 16
 """A cluster on slow links renames this many within the time that a client waits."""
+_READS_MAX: Final = 8
+"""Reading the start of a version can load a whole block, so only this many are read at once."""
 
 
 def is_backup(old: bytes, new: bytes) -> bool:
@@ -119,12 +121,12 @@ def _only_name(key: bytes, version: ObjectVersion | VersionEntry) -> bytes:
     return b"" if RENAMED_FROM in attributes.entries else key
 
 
-async def _has_editor_content(name: Name, entry: VersionEntry) -> bool:
+async def _has_editor_content(name: Name, own: bytes, entry: VersionEntry) -> bool:
     objects, bucket = name.files.store.objects, name.files.bucket.id
     try:
         version = await objects.head(bucket, name.key, entry.version_id)
         stream = await objects.read(bucket, version, 0, min(version.size, KIB))
-        return bool(is_editor_content(b"".join([chunk async for chunk in stream])))
+        return is_editor_content(own, b"".join([chunk async for chunk in stream]))
     except GarageLiteError:  # What can't be read goes to the bin.
         return False
 
@@ -148,8 +150,10 @@ async def discard(name: Name, *, keeps_current: bool = False, is_temporary: bool
     ]
     if not wanted or not len(wanted) + keeps_current == len(found) < limit:
         return False
-    checks = [_has_editor_content(name, each) for each in found[keeps_current:] if each.size]
-    if not all(await asyncio.gather(*checks)):
-        return False
+    filled = [each for each in found[keeps_current:] if each.size]
+    for start in range(0, len(filled), _READS_MAX):
+        batch = filled[start : start + _READS_MAX]
+        if not all(await asyncio.gather(*(_has_editor_content(name, own, each) for each in batch))):
+            return False
     results = await files.store.objects.delete_many(files.bucket, wanted)
     return not any(isinstance(each, Exception) for each in results)

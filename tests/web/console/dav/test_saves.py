@@ -28,6 +28,7 @@ EDITOR_FILES = {
     ".a.kate-swp": b"\0\0\0\x12Kate Swap File 2.0",
     "~$a.doc": WORD_LOCK,
     "~$a.xlsx": b"\3Ann".ljust(55) + "\3Ann".ljust(55).encode("utf-16-le"),
+    "~$a.pptx": b"\3Ann\0".ljust(55) + "\3Ann".ljust(55).encode("utf-16-le"),
     ".~lock.a.odt#": b",ann,laptop,31.12.2026 09:05,file:///home/ann/.config/libreoffice/4;",
 }
 slow = pytest.mark.tier("slow")
@@ -135,12 +136,33 @@ def test_a_document_with_the_name_of_an_editors_file_goes_to_the_bin(space, name
 
 @pytest.mark.parametrize(
     ("name", "text"),
-    [(".a.swp", b"b0VIM is how they start"), (".~lock.a#", b"Ann,Rome,01.02.2020 10:00,owes 5;")],
+    [
+        (".a.swp", b"b0VIM is how they start"),
+        (".~lock.a#", b"Ann,Rome,01.02.2020 10:00,owes 5;"),
+        ("~$a.doc", "1234 is the code of the safe".ljust(81).encode("utf-16-le")),
+        ("~$a.doc", WORD_LOCK[:10] + b"a note" + WORD_LOCK[16:]),
+        ("~$a.doc", WORD_LOCK + b"a note"),
+        ("~$a.doc", EDITOR_FILES[".a.kate-swp"]),
+        ("~$a.doc", EDITOR_FILES[".~lock.a.odt#"]),
+        (".a.swp", WORD_LOCK),
+        (".~lock.a#", WORD_LOCK),
+    ],
+    ids=range(9),
 )
 def test_a_text_that_resembles_an_editors_file_goes_to_the_bin(space, name, text):
     space.dav.ok("PUT", name, text)
     space.dav.ok("DELETE", name)
     assert space.keys() == [] and space.history(name) == [text]
+
+
+@pytest.mark.parametrize("position", [0, 9, 19])
+def test_one_document_among_many_versions_of_a_swap_file_sends_it_to_the_bin(space, position):
+    versions = [EDITOR_FILES[".a.kate-swp"] + bytes([number]) for number in range(20)]
+    versions[position] = b"only copy"
+    for content in versions:
+        space.dav.ok("PUT", ".a.kate-swp", content)
+    space.dav.ok("DELETE", ".a.kate-swp")
+    assert space.history(".a.kate-swp") == versions
 
 
 def test_an_encrypted_swap_file_skips_the_bin_only_if_the_node_can_read_it(space):
