@@ -38,7 +38,7 @@ BOARDS: Final = {
     ),
 }
 SECONDS_MAX: Final = 3600
-"""With half a core of a slow host, the self-test can take over half an hour."""
+"""The self-test takes ten minutes with a whole core, and one of its waits can take twenty."""
 PASSED: Final = "board: all passed"
 INIT: Final = f"""\
 #!/bin/busybox sh
