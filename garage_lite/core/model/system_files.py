@@ -18,7 +18,9 @@ is_temp_file: Final = re.compile(
 ).search
 is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
 is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
-_is_swap_content: Final = re.compile(rb"b0(VIM|nano) [\w.]+\0|\0\0\0.Kate Swap File").match
+_is_vim_swap: Final = re.compile(rb"b0(VIM|nano) [\w.]+\0").match
+_VIM_MODIFIED: Final = slice(1007, 1008)
+"""This byte is not zero while there are unsaved changes. Kate's swap files always have some."""
 _is_libreoffice_lock: Final = re.compile(rb".*,\d\d\.\d\d\.\d{4} \d\d:\d\d,file:.*;").fullmatch
 _OFFICE_NAME_MAX: Final = 52
 _OFFICE_UTF16_OFFSETS: Final = {162: 54, 165: 55}
@@ -35,9 +37,9 @@ def is_auxiliary(key: bytes) -> bool:
 
 
 def is_editor_content(key: bytes, first_kib: bytes) -> bool:
-    """Return whether a swap or lock file has the format that belongs to its name."""
+    """Return whether a swap or lock file has the format of its name, and no unsaved text."""
     if is_swap_file(key):
-        return bool(_is_swap_content(first_kib))
+        return bool(_is_vim_swap(first_kib)) and first_kib[_VIM_MODIFIED] == b"\0"
     if key.rpartition(b"/")[2].startswith(b"~$"):
         return _is_office_lock(first_kib)
     return bool(_is_libreoffice_lock(first_kib))

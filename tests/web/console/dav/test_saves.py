@@ -25,12 +25,13 @@ EDITOR_FILES = {
     "4913": b"",
     ".a.swp": b"b0VIM 9.0".ljust(12288, b"\0"),
     ".b.swp": b"b0nano 7.2".ljust(1024, b"\0"),
-    ".a.kate-swp": b"\0\0\0\x12Kate Swap File 2.0",
     "~$a.doc": WORD_LOCK,
     "~$a.xlsx": b"\3Ann".ljust(55) + "\3Ann".ljust(55).encode("utf-16-le"),
     "~$a.pptx": b"\3Ann\0".ljust(55) + "\3Ann".ljust(55).encode("utf-16-le"),
     ".~lock.a.odt#": b",ann,laptop,31.12.2026 09:05,file:///home/ann/.config/libreoffice/4;",
 }
+UNSAVED = (b"b0VIM 9.0".ljust(1007, b"\0") + b"U").ljust(4096, b"\0") + b"unsaved text"
+"""Vim 9.0 writes this "U" when the text changes, and clears it after a save."""
 slow = pytest.mark.tier("slow")
 
 
@@ -142,7 +143,7 @@ def test_a_document_with_the_name_of_an_editors_file_goes_to_the_bin(space, name
         ("~$a.doc", "1234 is the code of the safe".ljust(81).encode("utf-16-le")),
         ("~$a.doc", WORD_LOCK[:10] + b"a note" + WORD_LOCK[16:]),
         ("~$a.doc", WORD_LOCK + b"a note"),
-        ("~$a.doc", EDITOR_FILES[".a.kate-swp"]),
+        ("~$a.doc", EDITOR_FILES[".b.swp"]),
         ("~$a.doc", EDITOR_FILES[".~lock.a.odt#"]),
         (".a.swp", WORD_LOCK),
         (".~lock.a#", WORD_LOCK),
@@ -155,14 +156,26 @@ def test_a_text_that_resembles_an_editors_file_goes_to_the_bin(space, name, text
     assert space.keys() == [] and space.history(name) == [text]
 
 
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [(".a.swp", UNSAVED), (".a.kate-swp", b"\0\0\0\x12Kate Swap File 2.0 unsaved text")],
+    ids=["vim", "kate"],
+)
+def test_a_swap_file_with_unsaved_text_goes_to_the_bin(space, name, content):
+    space.dav.ok("PUT", name, content)
+    space.dav.ok("DELETE", name)
+    assert space.keys() == [] and space.history(name) == [content]
+
+
+@pytest.mark.parametrize("text", [b"only copy", UNSAVED], ids=["document", "unsaved"])
 @pytest.mark.parametrize("position", [0, 9, 19])
-def test_one_document_among_many_versions_of_a_swap_file_sends_it_to_the_bin(space, position):
-    versions = [EDITOR_FILES[".a.kate-swp"] + bytes([number]) for number in range(20)]
-    versions[position] = b"only copy"
+def test_text_in_one_of_many_versions_of_a_swap_file_sends_it_to_the_bin(space, position, text):
+    versions = [EDITOR_FILES[".b.swp"] + bytes([number]) for number in range(20)]
+    versions[position] = text
     for content in versions:
-        space.dav.ok("PUT", ".a.kate-swp", content)
-    space.dav.ok("DELETE", ".a.kate-swp")
-    assert space.history(".a.kate-swp") == versions
+        space.dav.ok("PUT", ".b.swp", content)
+    space.dav.ok("DELETE", ".b.swp")
+    assert space.history(".b.swp") == versions
 
 
 def test_an_encrypted_swap_file_skips_the_bin_only_if_the_node_can_read_it(space):
