@@ -153,6 +153,8 @@ def test_disks_take_writes_again_after_a_burst_of_errors(running):
         s3.create_bucket(Bucket="photos")
         for count, path in enumerate((ADDED, FIRST, FIRST), 1):
             assert all(upload() for _ in range(10))
+            # Creating a file on the failing device could fail before it reaches the journal.
+            machine.must("touch", f"{path}/note")
             machine.set_failing(path, True)
             machine.run("sh", "-c", f"touch {path}/note; sync {path}/note")  # aborts the journal
             until(lambda at=path: [upload()] and states(box)[at] != "working", 60, log=box.log_tail)
