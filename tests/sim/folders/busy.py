@@ -138,7 +138,8 @@ class BusyStory(Story):
             self._quotas[bucket], self._size(self.model, bucket)
         )
         status = await self._send("PUT", place, body=content_bytes(content))
-        assert status in (DONE if fits else (507,)), f"an upload gets {status}"
+        refusals = (507, 503) if self.driver.is_in_rename else (507,)  # See limits.md.
+        assert status in (DONE if fits else refusals), f"an upload gets {status}"
         return content if fits else None
 
     async def _expect(self, change: Change, fault: str) -> None:

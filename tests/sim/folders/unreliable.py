@@ -67,6 +67,8 @@ class Unreliable(Simulated):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._kind, self._points, self.is_paused = "", math.inf, False
+        self.is_in_rename = False
+        """Whether the job has paused during the rename of a file."""
         self._contents: dict[tuple[Place, Any], int] = {}
 
     @contextmanager
@@ -85,6 +87,7 @@ class Unreliable(Simulated):
                     self._job_id = self._job_id or run.record.id
                     while self._points <= 0 and run.record.id == self._job_id:
                         self.is_paused = True
+                        self.is_in_rename |= original.__name__ == "rename"
                         await asyncio.sleep(0.5)
                     self._points -= 1
                 return await original(*arguments, **options)
@@ -111,7 +114,7 @@ class Unreliable(Simulated):
         self._kind, self._job_id = kind, ""
 
     def allow(self, points: float) -> None:
-        self._points, self.is_paused = points, False
+        self._points, self.is_paused, self.is_in_rename = points, False, False
 
     async def has_paused(self) -> bool:
         """Wait until the current node's job pauses or ends."""
