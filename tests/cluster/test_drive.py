@@ -136,7 +136,7 @@ def test_without_conditional_writes_a_move_is_refused_whole(tmp_path_factory):
         assert space.keys() == ["._doc", "doc"] and dav.ok("GET", "doc").body == b"by Joplin"
 
 
-@pytest.mark.parametrize("release", ["ee5fa55e", "b6d50217", "e1a6caac"])
+@pytest.mark.parametrize("release", ["ee5fa55e", "b6d50217", "e1a6caac", "036da13a"])
 def test_older_nodes_store_what_a_drive_writes(tmp_path_factory, release):
     with three_nodes(tmp_path_factory, release=release) as (nodes, space):
         dav = space.drive(AGENTS[explorer])

@@ -4,6 +4,8 @@ import json
 import tarfile
 from pathlib import Path
 
+from garage_lite.updates.manifest import version_key
+
 PINNED = Path(__file__).resolve().parent / "pinned"
 RELEASES = sorted(path.name for path in PINNED.glob("*") if path.is_dir())
 """The commits that are pinned."""
@@ -25,6 +27,11 @@ def releases_with(name, fact=None):
 
 def version_of(release):
     return (PINNED / release / "version.txt").read_text().strip()
+
+
+def releases_from(version):
+    """Return the releases that have this version or a later one."""
+    return [each for each in RELEASES if version_key(version_of(each)) >= version_key(version)]
 
 
 def pack(directory, names, target):

@@ -1,11 +1,14 @@
 """Pins a release: records its interface, and keeps data directories that it wrote.
 
-    python -m tests.release.pin COMMIT
+    python -m tests.release.pin COMMIT [ARCHIVE...]
 
 Run this in a checkout whose `garage_lite/` is that of COMMIT. It writes `pinned/COMMIT/`, which
 the tests pick up. Never edit or regenerate the files of a published release. Then raise
 `__version__`, because the updater refuses a version that is installed already. Add the release to
-the table in docs/formats.md.
+the table in docs/formats.md, and the release before it to `_BETWEEN` in tests/support/tiers.py.
+
+Name only the archives that hold what the release newly stores, because each one adds to the size of
+the repository and to the time of the tests. Without names, all archives are written.
 
     version.txt                      the version that it reports
     other *.txt                      the interface, one name per line (see interface.py)
@@ -16,6 +19,10 @@ the table in docs/formats.md.
     unfinished.tar.xz, .json         a node that was killed during its jobs (see unfinished.py)
     absence.tar.xz, .json            a cluster with a node that was off for a month (see absence.py)
     household.tar.xz, .json          a file index, a drive's key and an import (see household.py)
+    handover.tar.xz, .json           a layout change that waits for a handover (see removals.py)
+    outdated.tar.xz, .json           an outdated node, and one that went on without it (the same)
+    tombstones.tar.xz, .json         a cluster with marked tombstones (see tombstones.py)
+    drive.tar.xz, .json              a mass-change alert, and unfinished saves (see drive.py)
 
 single.tar.xz also holds a backup of its node.
 
@@ -33,7 +40,16 @@ from pathlib import Path
 from garage_lite import __version__
 from tests.cluster.processes import ProcessCluster
 from tests.e2e.browser import PASSWORD
-from tests.release import absence, backups, household, interface, unfinished
+from tests.release import (
+    absence,
+    backups,
+    drive,
+    household,
+    interface,
+    removals,
+    tombstones,
+    unfinished,
+)
 from tests.release.answers import changed_answers
 from tests.release.archives import BACKUP_FOLDER, PINNED, pack
 from tests.release.dataset import AFTER_SNAPSHOT
@@ -45,6 +61,19 @@ SCRATCH = Path("/srv")
 HOST_NAME = "pinned"
 RPC_PORT = 11_901
 """Below the ports that tests use, because a pinned node dials its peers' old addresses."""
+WRITERS = {
+    "friends": backups.write_friends,
+    "loss": backups.write_loss,
+    "unfinished": unfinished.write_unfinished,
+    "absence": absence.write_absence,
+    "household": household.write_household,
+    "handover": removals.write_handover,
+    "outdated": removals.write_outdated,
+    "tombstones": tombstones.write_tombstones,
+    "drive": drive.write_drive,
+}
+"""Each fills a directory, and returns the entries to archive and their manifest."""
+ARCHIVES = ("single", "cluster", *WRITERS)
 
 
 def write_interface(target):
@@ -169,8 +198,8 @@ def write_manifest(path, answers, **fields):
     path.write_text(f'{{\n{head}"answers": [\n{lines}\n]\n}}\n')
 
 
-def write_release(commit):
-    """Write all files of a release. This must run in the namespaces that `main` creates."""
+def write_release(commit, archives):
+    """Write the files of a release. This must run in the namespaces that `main` creates."""
     socket.sethostname(HOST_NAME)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8g", "tmpfs", SCRATCH], check=True)
@@ -178,22 +207,25 @@ def write_release(commit):
     target.mkdir(parents=True)
     (target / "version.txt").write_text(f"{__version__}\n")
     write_interface(target)
-    write_single(target)
-    write_cluster(target)
-    write_archive(target, "friends", backups.write_friends)
-    write_archive(target, "loss", backups.write_loss)
-    write_archive(target, "unfinished", unfinished.write_unfinished)
-    write_archive(target, "absence", absence.write_absence)
-    write_archive(target, "household", household.write_household)
+    for name in archives:
+        if name == "single":
+            write_single(target)
+        elif name == "cluster":
+            write_cluster(target)
+        else:
+            write_archive(target, name, WRITERS[name])
 
 
-def main(commit):
+def main(commit, *archives):
+    if unknown := [name for name in archives if name not in ARCHIVES]:
+        sys.exit(f"unknown archive {unknown[0]}: choose from {', '.join(ARCHIVES)}")
     if subprocess.call(["git", "diff", "--quiet", commit, "--", "garage_lite"], cwd=ROOT):
         sys.exit(f"garage_lite/ differs from {commit}: check that commit out first")
     if (PINNED / commit).exists():
         sys.exit(f"{commit} is already pinned")
     unshare = ["unshare", "--map-root-user", "--mount", "--net", "--uts"]
-    script = f"from {__spec__.name} import write_release; write_release({commit!r})"
+    call = f"write_release({commit!r}, {archives or ARCHIVES!r})"
+    script = f"from {__spec__.name} import write_release; {call}"
     sys.exit(subprocess.call([*unshare, sys.executable, "-c", script], cwd=ROOT))
 
 

@@ -11,13 +11,13 @@ import pytest
 
 from tests.cluster.processes import ProcessCluster
 from tests.release.answers import completion_xml, send
-from tests.release.archives import RELEASES, unpack
+from tests.release.archives import releases_with, unpack
 from tests.release.features import FeatureDataset
 from tests.release.nodes import TreeNode, WizardNode, post_form, wait_until_healthy
 from tests.support.waiting import until
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(params=releases_with("single"))
 def release(request):
     return request.param
 
@@ -64,7 +64,7 @@ def single(release, tmp_path):
 def stopped_cluster(release, name, directory):
     """Provide the cluster in an archive, moved to `directory` and free ports, and its manifest."""
     manifest = unpack(release, name, directory)
-    nodes = [TreeNode(directory / f"node{number}") for number in range(3)]
+    nodes = [TreeNode(directory / f"node{number}") for number in range(len(manifest["nodes"]))]
     ids = dict(zip(nodes, manifest["nodes"], strict=True))
     for node in nodes:
         peers = [f"{ids[peer]}@{peer.settings['public']}" for peer in nodes if peer is not node]

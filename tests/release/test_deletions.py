@@ -9,9 +9,11 @@ from botocore.exceptions import ClientError
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import ProcessCluster
+from tests.release.archives import RELEASES, releases_from
 from tests.release.nodes import ROOT, TreeNode
 from tests.release.released_code import released_tree, shared_tree  # noqa: F401 - a fixture
 
+WITHOUT_HANDOVER_RECORD = [each for each in RELEASES if each not in releases_from("0.5.0")]
 CONTENT = bytes(range(256)) * 100
 COLLECTS_AT_ONCE = """
 from garage_lite.core.table import tombstones, write_batch
@@ -122,6 +124,7 @@ def test_the_files_of_a_removed_node_are_rescued(cluster, release, tmp_path, tmp
     assert files(cluster, removed, "rescued")["photos/letter"] == CONTENT
 
 
+@pytest.mark.parametrize("released_tree", WITHOUT_HANDOVER_RECORD, indirect=True)
 def test_a_removed_node_keeps_its_data_until_it_is_updated(cluster, released_tree, tmp_path):  # noqa: F811
     """An older release erases its data when it learns that the other replicas have stayed."""
     first, second, removed = cluster.nodes

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from tests.release.answers import send
-from tests.release.archives import releases_with
+from tests.release.archives import releases_from
 from tests.release.dataset import noise
 from tests.release.features import FeatureDataset
 from tests.release.nodes import ROOT, TreeNode
@@ -122,7 +122,7 @@ def check_limits(family):
         assert not any(family.may_remove(user, f"{folder}new") for folder in folders)
 
 
-@pytest.mark.parametrize("release", releases_with("single", "accounts"))
+@pytest.mark.parametrize("release", releases_from("0.2.0"))
 def test_the_release_reads_everything_and_gives_no_more(release, tmp_path, tmp_path_factory):
     node = TreeNode(tmp_path / "node", copies=1)
     node.preamble = HOLD

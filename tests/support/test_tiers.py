@@ -11,7 +11,7 @@ import pytest
 
 import bootstrap
 import testrun
-from tests.release.archives import RELEASES
+from tests.release.archives import releases_with
 from tests.support import tiers
 
 ROOT = Path(__file__).parents[2]
@@ -190,14 +190,17 @@ def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
     assert "tests/release" in tiers.SELECTION
     assert tiers.selection_of("tests/release/test_stored_data.py::test_any[ee5fa55e]")
     upgrade = "tests/release/test_rolling_upgrade.py::test_any"
-    assert tiers.selection_of(f"{upgrade}[e1a6caac]")
+    assert tiers.selection_of(f"{upgrade}[036da13a]")
     assert tiers.selection_of(f"{upgrade}[1225d80]")
     assert not tiers.selection_of(f"{upgrade}[ee5fa55e]")
+    last_cluster = "tests/release/test_stored_data.py::test_cluster_reads_everything[e1a6caac]"
+    assert tiers.selection_of(last_cluster)
     for test in (
         "test_stored_data.py::test_single_node_reads_everything_back",
         "test_stored_features.py::test_the_released_backup_is_verified_restored_and_updated",
     ):
-        assert all(tiers.selection_of(f"tests/release/{test}[{each}]") for each in RELEASES)
+        for release in releases_with("single"):
+            assert tiers.selection_of(f"tests/release/{test}[{release}]")
 
 
 @pytest.mark.tier("medium")
