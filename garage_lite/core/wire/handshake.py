@@ -135,6 +135,8 @@ class Handshake:
         self.step = HandshakeStep.CLIENT_HELLO if server is None else HandshakeStep.SERVER_HELLO
         self.opening = b"" if server is None else self._hello()
         self.keys: SessionKeys | None = None
+        self.peer_has_network_key = False
+        """Whether the peer's hello was valid. The secret is then not why a handshake fails."""
 
     @property
     def expected(self) -> int:
@@ -171,6 +173,7 @@ class Handshake:
         tag, self._peer_ephemeral = message[:KEY_BYTES], message[KEY_BYTES:]
         if not hmac.compare_digest(tag, self._hmac(self._peer_ephemeral)):
             raise HandshakeFailed
+        self.peer_has_network_key = True
 
     def _on_client_hello(self, message: bytes) -> bytes:
         tag, ephemeral = message[:KEY_BYTES], message[KEY_BYTES:]

@@ -25,7 +25,6 @@ from garage_lite.core.net.rpc.transport import (
     HandshakeRefused,
     Link,
     Unreachable,
-    awaits_handshake,
     connect,
 )
 from garage_lite.core.ports import Entropy
@@ -51,7 +50,6 @@ REDIAL_SECONDS_MAX: Final = 60.0
 WAIT_SECONDS: Final = REDIAL_SECONDS_MAX + 25.0
 """The time within which a friend that is running and can reach this box has dialled it."""
 LINKS_MAX: Final = 4
-_SILENCE_SECONDS: Final = 0.25
 _MESSAGE_BYTES: Final = 512 * KIB
 
 Greet = Callable[["FriendLink", Hello], Awaitable[Hello]]
@@ -156,13 +154,9 @@ async def dial(
         return made[link].session
 
     async def at_ip(place: Address) -> Link:
-        time = asyncio.get_running_loop().time
-        started = time()
         try:
             return await connect(Peer(friend, place), key, network_key(secret), entropy, session)
         except HandshakeRefused as error:
-            if not await awaits_handshake(place, _SILENCE_SECONDS + 2 * (time() - started)):
-                raise Unreachable(f"{place} closes every connection") from error
             refusals.append(place)
             raise Unreachable(f"{place} answers, but does not accept this box") from error
 

@@ -12,8 +12,10 @@ from typing import Final
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Removed
-from garage_lite.core.net.rpc.transport import Link, Unreachable
+from garage_lite.core.net.rpc.transport import Link, OtherVersion, Unreachable
 from garage_lite.core.ports import Clock
+from garage_lite.core.wire.frames import WireDamaged
+from garage_lite.core.wire.handshake import HandshakeFailed
 from garage_lite.core.wire.mux import PeerFailed
 
 log = logging.getLogger(__name__)
@@ -48,6 +50,19 @@ REFUSED_MS: Final = 60_000
 DUPLICATE_ID_SECONDS: Final = 600
 """A process with a duplicate node id keeps trying to connect. After this long without an attempt,
 it is considered gone."""
+
+
+def _reason_for_refusal(link: Link) -> str | None:
+    """Return why this node has refused an incoming link, or None if it merely closed or timed out,
+    as a port check does, or a peer that has given up waiting."""
+    error = link.error
+    if isinstance(error, HandshakeFailed):
+        if link.peer_has_network_key:
+            return "it expects another node at this address"
+        return "it does not have this cluster's rpc_secret, or is not a Garage Lite node"
+    if isinstance(error, OtherVersion | WireDamaged):
+        return f"node {link.peer.hex()[:16]}: {error}" if link.peer else str(error)
+    return None
 
 
 class PeerWarnings:
@@ -92,15 +107,11 @@ class PeerWarnings:
             log.error("%s", line)
 
     def refused(self, link: Link) -> None:
-        """Count and log a connection that failed the handshake."""
+        """Count a connection that failed the handshake, and log it if this node refused it."""
         self.refused_links += 1
-        if not self._refusals.is_new(link.remote_host, self._clock.monotonic_ms()):
-            return
-        if link.peer:
-            why = f"node {link.peer.hex()[:16]}: {link.error}"
-        else:
-            why = "it does not have this cluster's rpc_secret, or is not a Garage Lite node"
-        log.warning("Refused a connection from %s: %s", link.remote_host, why)
+        why = _reason_for_refusal(link)
+        if why and self._refusals.is_new(link.remote_host, self._clock.monotonic_ms()):
+            log.warning("Refused a connection from %s: %s", link.remote_host, why)
 
     def dial_failed(self, node: NodeId, error: Exception) -> None:
         """Report a failed dial. Transient failures are logged only at debug level."""

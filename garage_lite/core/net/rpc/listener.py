@@ -19,7 +19,7 @@ from garage_lite.core.net.rpc.transport import CONNECT_SECONDS, Link, LinkUser, 
 from garage_lite.core.ports import Entropy
 from garage_lite.core.wire.address import Address, TcpAddress, UnixAddress
 from garage_lite.core.wire.frames import WireDamaged
-from garage_lite.core.wire.handshake import SEED_BYTES, Handshake, HandshakeFailed
+from garage_lite.core.wire.handshake import SEED_BYTES, Handshake
 
 log = logging.getLogger(__name__)
 
@@ -114,7 +114,7 @@ class Listener:
         """Abort a link on the next loop iteration, when it has been attached to its transport."""
         self._handshaking.pop(link, None)
         self._links.pop(link, None)
-        asyncio.get_running_loop().call_soon(link.abort, HandshakeFailed("too many connections"))
+        asyncio.get_running_loop().call_soon(link.abort, WireDamaged("too many connections"))
 
     def _on_up(self, link: Link) -> None:
         self._handshaking.pop(link, None)

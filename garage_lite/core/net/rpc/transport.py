@@ -12,6 +12,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 from concurrent.futures import Executor
+from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from garage_lite.core.errors import NodeError
@@ -22,6 +23,7 @@ from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.sockets import describe_socket_error, keep_alive
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import Address, Peer, UnixAddress
 from garage_lite.core.wire.cipher import ciphers
 from garage_lite.core.wire.frames import (
@@ -44,6 +46,8 @@ log = logging.getLogger(__name__)
 
 HANDSHAKE_SECONDS: Final = 5.0
 CONNECT_SECONDS: Final = 10.0
+SILENCE_SECONDS: Final = 0.25
+"""How long a connection that sends nothing must stay open to show that a node waits behind it."""
 HANDSHAKE_BUFFER_BYTES: Final = 512
 """Size of the receive buffer during the handshake; larger than the longest handshake message."""
 OFF_LOOP_BYTES: Final = 32 * KIB
@@ -190,6 +194,11 @@ class Link(asyncio.BufferedProtocol):
     def network_key(self) -> bytes:
         """The network key that the handshake used."""
         return self._handshake.network_key
+
+    @property
+    def peer_has_network_key(self) -> bool:
+        """Whether the peer has shown the network key, even if the handshake failed later."""
+        return self._handshake.peer_has_network_key
 
     @property
     def remote_host(self) -> str | None:
@@ -452,7 +461,31 @@ async def connect(
     """Connect to exactly this node and return the link after the handshake.
 
     `bind_host`, if given, is the local address to connect from. Raises Unreachable with the reason.
+
+    A node refuses a handshake by closing the connection, so a lost connection looks the same. The
+    error is therefore HandshakeRefused only if something waits at the address and refuses twice.
     """
+    attempt = partial(_connect_once, peer, key, network_key, entropy, user, bind_host)
+    time = asyncio.get_running_loop().time
+    started = time()
+    try:
+        return await attempt()
+    except HandshakeRefused as error:
+        # A forwarder closes as late as it notices that its target is down.
+        seconds = SILENCE_SECONDS + 2 * (time() - started)
+        if not await _awaits_handshake(peer.address, seconds, bind_host):
+            raise _closed_early(peer.address) from error
+    return await attempt()
+
+
+async def _connect_once(
+    peer: Peer,
+    key: NodeKey,
+    network_key: bytes,
+    entropy: Entropy,
+    user: Callable[[Link], LinkUser],
+    bind_host: str | None,
+) -> Link:
     seed = entropy.token(SEED_BYTES)
     up: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -469,17 +502,37 @@ async def connect(
         raise
     if up.done() and not link.closed.done():
         return link
+    raise _failure_of(link, peer)
+
+
+def _failure_of(link: Link, peer: Peer) -> Unreachable:
+    """Return why a dialled link has closed, judging by how far its handshake got."""
+    address, node = peer.address, peer.node.hex()[:16]
     if isinstance(link.error, OtherVersion):
-        raise OtherVersion(f"{peer.address}: {link.error.message}")
+        return OtherVersion(f"{address}: {link.error.message}")
     if isinstance(link.error, WireDamaged | Unreachable):
-        raise Unreachable(f"{peer.address}: {link.error.message}")
-    raise HandshakeRefused(
-        f"{peer.address} refused this connection: its rpc_secret is different, or it is not the "
-        f"node {peer.node.hex()[:16]}"
+        return Unreachable(f"{address}: {link.error.message}")
+    if link.peer:
+        return _closed_early(address)
+    has_answered = isinstance(link.error, HandshakeFailed) or link.peer_has_network_key
+    if has_answered:  # A node with another secret sends nothing.
+        text = "{address} refused this connection: it is not the node {node}"
+        return HandshakeRefused(coded("rpc.other_node", text, address=str(address), node=node))
+    return HandshakeRefused(
+        f"{address} refused this connection: its rpc_secret is different, or it is not the node "
+        f"{node}"
     )
 
 
-async def awaits_handshake(address: Address, seconds: float) -> bool:
+def _closed_early(address: Address) -> Unreachable:
+    text = (
+        "{address} closed the connection. The node may be stopping, or the port may be forwarded"
+        " to a node that is not running"
+    )
+    return Unreachable(coded("rpc.closed_early", text, address=str(address)))
+
+
+async def _awaits_handshake(address: Address, seconds: float, bind_host: str | None) -> bool:
     """Return whether a connection that sends nothing stays open for so long, as at a node.
 
     A port forwarder with nothing behind it closes every connection, which looks like a refusal.
@@ -492,10 +545,12 @@ async def awaits_handshake(address: Address, seconds: float) -> bool:
 
     if isinstance(address, UnixAddress):
         return True
+    local = None if bind_host is None else (bind_host, 0)
+    place = (address.host, address.port)
     try:
         async with asyncio.timeout(CONNECT_SECONDS):
             loop = asyncio.get_running_loop()
-            transport, _ = await loop.create_connection(Silent, address.host, address.port)
+            transport, _ = await loop.create_connection(Silent, *place, local_addr=local)
     except OSError:
         return False
     with contextlib.closing(transport):

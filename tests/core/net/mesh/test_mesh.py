@@ -17,6 +17,7 @@ from garage_lite.core.net.mesh import hello_exchange, relay
 from garage_lite.core.net.mesh.link import WIDE_CIPHERS_FACT
 from garage_lite.core.net.mesh.local_node import MeshSettings
 from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.net.rpc import transport
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints, NotConnected
 from garage_lite.core.net.rpc.session import JSON_API, CallTimedOut, RpcClient
@@ -419,6 +420,29 @@ async def test_wrong_secret_says_so_on_both_sides(caplog: pytest.LogCaptureFixtu
             lambda: "does not have this cluster's rpc_secret" in caplog.text, MESH_SECONDS_MAX
         )
         assert not a.running.connected()
+
+
+async def test_a_connection_that_closes_or_stays_silent_is_not_blamed_on_the_secret(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transport, "HANDSHAKE_SECONDS", 0.2)
+    caplog.set_level(logging.WARNING)
+    async with nodes(2) as (a, b):
+        place = address_of(a)
+        assert isinstance(place, TcpAddress)
+        _, port_check = await asyncio.open_connection(place.host, place.port)
+        port_check.close()
+        reader, silent = await asyncio.open_connection(place.host, place.port)
+        assert await reader.read() == b""
+        silent.close()
+        await until_async(lambda: a.running.warnings.refused_links == 2, MESH_SECONDS_MAX)
+        assert not caplog.messages
+        monkeypatch.undo()
+        with pytest.raises(Unreachable, match="it is not the node"):
+            await b.running.connect_to(Peer(key_from_seed(b"9" * 32).node, place))
+        assert [line for line in caplog.messages if "Refused" in line] == [
+            "Refused a connection from 127.0.0.1: it expects another node at this address"
+        ]
 
 
 async def test_itself_is_no_peer() -> None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import socket
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -22,6 +23,7 @@ from garage_lite.core.net.rpc.sockets import listening_socket
 from garage_lite.core.net.rpc.transport import (
     ADAPTIVE_FRAME_BYTES_MIN,
     RATE_SAMPLE_BYTES,
+    HandshakeRefused,
     Link,
     Unreachable,
     connect,
@@ -150,12 +152,55 @@ async def test_wrong_secret() -> None:
 
 async def test_wrong_node() -> None:
     async with serving() as server:
-        with pytest.raises(Unreachable, match=r"or it is not the node 3f3f3f3f"):
+        with pytest.raises(HandshakeRefused, match=r"connection: it is not the node 3f3f3f3f"):
             await server.dial(peer=Peer(type(SERVER.node)(b"?" * 32), server.address))
         other = Peer(CLIENT.node, server.address)
-        with pytest.raises(Unreachable, match="refused this connection"):
+        with pytest.raises(HandshakeRefused, match="refused this connection: it is not the node"):
             await server.dial(peer=other)
         await server.refused(2)
+
+
+@asynccontextmanager
+async def forwarded_port(server: Serving, closes: float) -> AsyncIterator[Peer]:
+    """Yield the server's address behind a forwarder that closes its first `closes` connections."""
+    count = 0
+    target = server.address
+    assert isinstance(target, TcpAddress)
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with closing(writer), suppress(ConnectionError):
+            while data := await reader.read(KIB):
+                writer.write(data)
+
+    async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        nonlocal count
+        count += 1
+        if count <= closes:
+            writer.close()
+            return
+        back, forth = await asyncio.open_connection(target.host, target.port)
+        await asyncio.gather(copy(reader, forth), copy(back, writer))
+
+    with closing(await asyncio.start_server(forward, "127.0.0.1", 0)) as forwarder:
+        yield Peer(SERVER.node, TcpAddress("127.0.0.1", forwarder.sockets[0].getsockname()[1]))
+
+
+async def test_a_forwarded_port_without_a_node_is_not_blamed_on_the_secret() -> None:
+    async with serving() as server, forwarded_port(server, closes=math.inf) as peer:
+        with pytest.raises(Unreachable, match="closed the connection") as raised:
+            await server.dial(peer=peer)
+    assert not raised.value.is_persistent
+
+
+async def test_one_lost_connection_is_no_refusal() -> None:
+    async with serving() as server, forwarded_port(server, closes=1) as peer:
+        assert (await server.dial(peer=peer)).link.is_up
+
+
+async def test_a_wrong_secret_is_named_behind_a_forwarded_port() -> None:
+    async with serving() as server, forwarded_port(server, closes=0) as peer:
+        with pytest.raises(HandshakeRefused, match="its rpc_secret is different"):
+            await server.dial(secret=b"x" * 32, peer=peer)
 
 
 async def test_nobody_there(unused_tcp_port: int) -> None:
