@@ -3,7 +3,7 @@ import { bytes, inMinutes, rate, sanitizeName, serverText, t } from "../../texts
 import { html } from "../../view.js";
 
 /** Return a message of a report. Flags of the command line are named as the import dialog labels them. */
-export const reportText = (message) => sanitizeName(serverText(message)).replace(/ --(versions|overwrite|ignore-etags|check)\.$/,
+export const reportText = (message) => sanitizeName(serverText(message)).replace(/ --(versions|overwrite|ignore-etags|check|separate)\.$/,
   (_, flag) => ` ${t("transfer.option", { name: t(`transfer.${flag.replace("-", "_")}`) })}.`);
 
 /** Return the `progress` of a `Job`. */
