@@ -4,7 +4,7 @@ Tombstones are collected without a node as soon as no active version gives it th
 then on its rows could revive or delete objects, so it hands them over before that, or never.
 
 A node that was offline then is *outdated*. It does not adopt the new layout, and serves and changes
-nothing, so its files can still be exported. Only starting it with empty metadata ends that.
+nothing unless it is part of a majority (groups.py). membership.py has the ways out.
 
     record = [1, version, is outdated]
 """
@@ -28,6 +28,7 @@ class HandoverRecord(NamedTuple):
     version: int = 0
     """The newest layout version to whose replicas it has pushed all its rows."""
     is_outdated: bool = False
+    """Whether other nodes of its layout have gone on without its handover."""
 
     def encode(self) -> bytes:
         return encode(TAG, self)

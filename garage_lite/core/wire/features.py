@@ -54,6 +54,7 @@ class Feature(Enum):
     SHARED_PUTS = 4, "Sending several small objects in one message"
     LARGE_IMPORTS = 4, "Importing such a long key or such large headers"
     HANDOVER_RECORD = 5, coded("feature.handover_record", "Giving a role to a removed node")
+    JOINING_AGAIN = 6, coded("feature.joining_again", "Joining again without starting empty")
 
     def __init__(self, level: int, title: str) -> None:
         self.level = level
