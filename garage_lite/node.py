@@ -13,7 +13,7 @@ import logging
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.config import Config
 from garage_lite.core.block.pack_format import PACK_BYTES
@@ -23,6 +23,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.feature_gate import TRIAL_FACT, FeatureGate
 from garage_lite.core.cluster.layout.gossip import LayoutGossip
+from garage_lite.core.cluster.layout.metadata_owner import claim_metadata
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
@@ -37,7 +38,7 @@ from garage_lite.core.cluster.sync.losses import (
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.index_queries import IndexQueries
-from garage_lite.core.cluster.table.node_state import NodeState, state_row
+from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.cluster.table.paxos_acceptor import PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.quorum_io import PullLayout, QuorumRows
@@ -60,6 +61,7 @@ from garage_lite.core.disk.monitored_files import MonitoredFiles
 from garage_lite.core.disk.pack.index import PackIndex
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.replica import Replica
+from garage_lite.core.disk.set_aside import SetAsideRows
 from garage_lite.core.errors import DataDirError, NodeError
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import DiskRole
@@ -68,7 +70,7 @@ from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ids import BlockHash, NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import Parameters
-from garage_lite.core.layout.takeover import is_alone, taken_over
+from garage_lite.core.layout.takeover import is_alone
 from garage_lite.core.limits import LOG_FILE_BYTES
 from garage_lite.core.model.host_names import NodeHosts, normal_host
 from garage_lite.core.model.lifecycle import Calendar
@@ -93,7 +95,6 @@ from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_s3 import new_bucket_documents
 from garage_lite.core.store.objects.writer import Storage, StoreOptions
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import coded
@@ -109,6 +110,8 @@ from garage_lite.core.workers.lifecycle import (
     has_rules,
 )
 from garage_lite.core.workers.lifecycle_scan import LifecycleServices
+from garage_lite.core.workers.membership.joining import reset_if_requested
+from garage_lite.core.workers.membership.service import NodeMembership
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.snapshots import SnapshotWorker
 from garage_lite.system import minute_of_day, offset_ms
@@ -167,6 +170,7 @@ class Node:
     workers: Workers
     lifecycle: LifecycleWorker
     layout: ClusterLayout
+    membership: NodeMembership
     features: FeatureGate
     catalog: CatalogCache
     objects: Objects
@@ -191,6 +195,16 @@ class Node:
         return self.storage.blocks.store.files.disks
 
 
+class _OpenedStore(NamedTuple):
+    metadata: MetadataStore
+    replica: Replica
+    state: NodeState
+    set_aside: SetAsideRows
+    marks: HighWaterMarks
+    join_failure: str | None
+    """Why the node could not set its rows aside, as it had been asked to."""
+
+
 @contextlib.asynccontextmanager
 async def running_node(
     config: Config,
@@ -206,13 +220,12 @@ async def running_node(
     clock, entropy = platform.clock, platform.entropy
     async with contextlib.AsyncExitStack() as stop:
         disks = Disks(platform.files, clock, platform.card_dir)
-        metadata, replica, state, marks = await _open_store(
-            stop, config, platform, disks, log_file_bytes
-        )
+        opened = await _open_store(stop, config, platform, disks, log_file_bytes)
+        metadata, replica, state, set_aside = opened[:4]
         losses = await LossRecord.load(platform.files, config.metadata_dir, clock.now_ms())
         cluster = platform.cluster or Cluster.without_peers(key.node)
         peers = cluster.peers
-        await _claim_metadata(replica, state, key, config.metadata_dir, clock)
+        await claim_metadata(replica, state, key, config.metadata_dir, clock)
         layout = _layout(config, platform, replica, cluster)
         # The coordinator persists its newest timestamp last, when no peer can raise it any more.
         stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
@@ -253,14 +266,16 @@ async def running_node(
         stop_last.push_async_callback(tables.close)
         k2v = K2v(replica, tables, layout, cluster, recovering, clock, entropy)
         stop.push_async_callback(k2v.stop)
-        store = _block_store(replica, tables, block_files, clock, layout, recovering, tracker)
+        store = _block_store(
+            replica, tables, block_files, clock, layout, recovering, tracker, set_aside
+        )
         blocks = BlockCoordinator(store, cluster, layout, features.supports)
         stop.push_async_callback(blocks.close)
         parts = metadata, tables, state, layout, cluster, recovering, blocks.throttle
         sync = AntiEntropy.make(*parts, clock, entropy, features.level_of)
         stop.push_async_callback(sync.stop)
         yield await _start_services(
-            stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, marks
+            stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, opened
         )
 
 
@@ -276,12 +291,12 @@ async def _start_services(
     gossip: LayoutGossip,
     features: FeatureGate,
     losses: LossTracker,
-    marks: HighWaterMarks,
+    opened: _OpenedStore,
 ) -> Node:
     """Create the layers above replication, then start the workers and connect to the peers."""
     clock, entropy = platform.clock, platform.entropy
-    metadata, tables, layout, peers = sync.store, sync.tables, sync.layout, sync.cluster.peers
-    boot = entropy.token(16)
+    metadata, tables, layout = sync.store, sync.tables, sync.layout
+    boot, marks = entropy.token(16), opened.marks
     hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
     budget = MemoryBudget(config.block_ram_buffer_max)
     options = _store_options(config)
@@ -302,12 +317,13 @@ async def _start_services(
     lifecycle = _add_timed_workers(workers, config, platform, metadata, storage, catalog, state)
     stop.push_async_callback(workers.stop)
     workers.start()
-    if isinstance(peers, Mesh):
-        peers.set_rate_limit(workers.peer_rate)
-        peers.publish_fact(REPAIR_FACT, lambda: workers.resync.repair.is_pending)
     start_build = partial(start_index_build, workers.runner, platform.update_final)
     index = IndexQueries(tables, partial(evaluate, tables.replica), start_build)
-    await _start_peering(stop, peers, state, gossip, sync)
+    membership = NodeMembership(
+        workers, gossip, state, features, opened.set_aside, lifecycle, opened.join_failure
+    )
+    await _start_peering(stop, state, gossip, sync, workers)
+    await stop.enter_async_context(in_background(membership.run()))
     stop.push_async_callback(storage.mass_changes.share)
     await stop.enter_async_context(in_background(storage.mass_changes.run()))
     stop.callback(blocks.store.files.context.begin_stopping)
@@ -324,6 +340,7 @@ async def _start_services(
         workers=workers,
         lifecycle=lifecycle,
         layout=layout,
+        membership=membership,
         features=features,
         catalog=catalog,
         objects=objects,
@@ -442,15 +459,18 @@ def build_tables(
 
 async def _start_peering(
     stop: contextlib.AsyncExitStack,
-    peers: Peers,
     state: NodeState,
     exchange: LayoutGossip,
     sync: AntiEntropy,
+    workers: Workers,
 ) -> None:
     stop.push_async_callback(exchange.stop)
     exchange.start()
     sync.tables.settings.start()
-    if isinstance(peers, Mesh):
+    if isinstance(peers := sync.cluster.peers, Mesh):
+        peers.set_rate_limit(workers.peer_rate)
+        peers.publish_fact(REPAIR_FACT, lambda: workers.resync.repair.is_pending)
+        peers.accept_bans_if(exchange.follows_same_layout)
         peers.book.layout_nodes = lambda: sync.layout.lookup.nodes
         sync.layout.banned_by = peers.warnings.banned_by
         await peers.start(state)
@@ -479,13 +499,14 @@ def _block_store(
     layout: ClusterLayout,
     recovering: RecoveryTracker,
     losses: LossTracker,
+    set_aside: SetAsideRows,
 ) -> BlockStore:
     def complete(block: BlockHash) -> bool:
         return recovering.knows_references(block) and not losses.is_in_doubt
 
     locks, leases = BlockLocks(), BlockLeases()
-    store = BlockStore(replica, tables, files, clock, locks, leases, layout.owns_block, complete)
-    return store
+    owns, is_set_aside = layout.owns_block, set_aside.refers_to
+    return BlockStore(replica, tables, files, clock, locks, leases, owns, complete, is_set_aside)
 
 
 def _workers(
@@ -575,7 +596,7 @@ async def _open_store(
     platform: Platform,
     disks: Disks,
     log_file_bytes: int,
-) -> tuple[MetadataStore, Replica, NodeState, HighWaterMarks]:
+) -> _OpenedStore:
     """Open the metadata, and find out whether the node has run with newer metadata."""
     files, directory = platform.files, config.metadata_dir
     was_snapshot = is_snapshot(files, f"{directory}/{METALOG}", log_file_bytes)
@@ -596,7 +617,11 @@ async def _open_store(
     now_us = platform.clock.now_us()
     await marks.check(index, state, used, platform.survey, was_snapshot=was_snapshot, now_us=now_us)
     replica.file_indexes.epoch = marks.epoch
-    return metadata, replica, state, marks
+    set_aside = SetAsideRows(files, directory, disk)
+    stop.callback(set_aside.close)
+    await set_aside.load()
+    join_failure = await reset_if_requested(metadata, state, set_aside)
+    return _OpenedStore(metadata, replica, state, set_aside, marks, join_failure)
 
 
 def _check_read_only_start(replica: Replica, directory: str) -> None:
@@ -728,40 +753,4 @@ def refuse_unfinished_restore(files: Files, metadata_dir: str) -> None:
         raise DataDirError(
             f"the restore into {metadata_dir} has not finished: run `garage-lite backup restore`"
             " again"
-        )
-
-
-def foreign_metadata(directory: str, owner: bytes, node: bytes) -> DataDirError:
-    """Return the error for the metadata of a cluster member beside another node's key."""
-    return DataDirError(
-        f"{directory} holds the metadata of node {owner.hex()[:16]}, but the node_key there is "
-        f"that of {node.hex()[:16]}: restore the node_key that belongs to this metadata. If it is "
-        "lost, move metadata_dir away, keep it, and start with an empty one"
-    )
-
-
-async def _claim_metadata(
-    replica: Replica, state: NodeState, key: NodeKey, directory: str, clock: Clock
-) -> None:
-    """Record this node as the owner of the metadata.
-
-    The metadata of a single node is taken over, because a snapshot does not include the key. That
-    of a cluster member raises DataDirError: its peers know those rows under the other id.
-    """
-    owner = state.get("owner")
-    if owner is None:
-        await state.set("owner", key.node)
-    elif owner != key.node:
-        row, old, now_us = replica.durable.get(LAYOUT_ROW), NodeId(owner), clock.now_us()
-        history = LayoutHistory.decode(row) if row else None
-        if history is None or not is_alone(history, old):
-            raise foreign_metadata(directory, owner, key.node)
-        layout = taken_over(history, old, key.node, now_us).encode()
-        rows = [Update(LAYOUT_ROW, layout), Update(state_row("owner"), key.node)]
-        await replica.apply(rows, now_us // 1000, None, deletes_only=True)
-        log.warning(
-            "Took over the metadata of the single node %s, whose node_key is not here."
-            " The node's id is now %s.",
-            owner.hex()[:16],
-            key.node.hex()[:16],
         )

@@ -85,7 +85,7 @@ from garage_lite.server.main import (
     tune_interpreter,
     widen_default_executor,
 )
-from garage_lite.server.restarts import restart_when_writable
+from garage_lite.server.restarts import restart_when_writable, until_joining
 from garage_lite.server.smart import why_unwatched
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
@@ -225,6 +225,7 @@ async def _serve(
         notify_launcher(appliance.failure)
         notifier.started(appliance.failure)
         await stop.enter_async_context(in_background(appliance.disk_watch.run()))
+        await stop.enter_async_context(in_background(appliance.restart_node_to_join()))
         await stop.enter_async_context(in_background(appliance.update_mounts()))
         await stop.enter_async_context(in_background(appliance.remounts.run()))
         await stop.enter_async_context(appliance.disk_jobs.running())
@@ -276,6 +277,7 @@ class Appliance:
         self._running: contextlib.AsyncExitStack | None = None
         self._node: Node | None = None
         self._lock = asyncio.Lock()
+        self._is_joining = asyncio.Event()
         self.disk_watch = DiskWatch(self._files, self.resume, may_exit=notifier.is_supervised)
         self._restart = restart
         self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
@@ -576,6 +578,7 @@ class Appliance:
             await self.disk_watch.watch(config.metadata_dir)
             restart = self._restart if self._notifier.is_supervised else None
             await stop.enter_async_context(in_background(restart_when_writable(node, restart)))
+            await stop.enter_async_context(in_background(self._watch_for_joining(node)))
             await self._prepare_for_new_card(stop, node)
         except BaseException:
             await stop.aclose()
@@ -583,6 +586,18 @@ class Appliance:
         self._running, self._node = stop, node
         self._notifier.started("")
         return node
+
+    async def _watch_for_joining(self, node: Node) -> None:
+        await until_joining(node)
+        self._is_joining.set()
+
+    async def restart_node_to_join(self) -> None:
+        """Restart the node whenever it asks for that, until cancelled. The console stays open."""
+        while await self._is_joining.wait():
+            self._is_joining.clear()
+            async with self._lock:
+                await self.stop()
+            await self.resume()
 
     async def _prepare_for_new_card(self, stop: contextlib.AsyncExitStack, node: Node) -> None:
         """Keep the card's settings on the disk, and look for the disks of an earlier card."""

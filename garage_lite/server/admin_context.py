@@ -59,6 +59,7 @@ def admin_context(node: Node, mesh: Mesh) -> AdminContext:
         metadata=node.metadata,
         metadata_space=metadata_space,
         workers=node.workers,
+        membership=node.membership,
         bucket_jobs=Lazy(partial(_load_bucket_jobs, node)),
         cluster=node.cluster,
         access=_access(node),

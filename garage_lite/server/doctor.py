@@ -28,6 +28,7 @@ from garage_lite.core.block.markers import (
 )
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import lost_key
+from garage_lite.core.cluster.layout.metadata_owner import foreign_metadata
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
 from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
 from garage_lite.core.disk.high_water import forget_marks, older_metadata
@@ -72,7 +73,7 @@ from garage_lite.core.table.lost_ranges import describe_range, touches
 from garage_lite.core.table.sound_data import SoundData
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.plurals import format_count
-from garage_lite.node import METALOG, foreign_metadata, refuse_unfinished_restore
+from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.server.volumes import SECRET_FILES
 
 CLUSTER_KEY_CHECK: Final = "cluster key"

@@ -49,7 +49,7 @@ from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.net.rpc.peers import Cluster, Endpoints
 from garage_lite.core.net.rpc.transport import cipher_in_threads
 from garage_lite.core.optional import usable_cores
-from garage_lite.core.tasks import in_background
+from garage_lite.core.tasks import cancel_and_wait, in_background
 from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
@@ -59,7 +59,7 @@ from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
 from garage_lite.server.listeners import open_listeners
-from garage_lite.server.restarts import restart_when_writable
+from garage_lite.server.restarts import restart_when_writable, until_joining
 from garage_lite.server.volumes import (
     check_directories,
     has_metadata,
@@ -191,21 +191,38 @@ async def _serve(
         console.account.setup_code()
         console_listeners = ConsoleListeners(console)
         restart = stopping.restart if notifier.is_supervised else None
+        is_first_start = True
         async with (
             taking_updates(console),
             console_listeners.listen_all(notifier.inherited_sockets),
-            serving(config, console_listeners, notifier, single_node, defaults) as node,
-            in_background(restart_when_writable(node, restart)),
         ):
-            notifier.ready()
-            notify_launcher()
-            on_ready()
-            await stopping.wait()
-            log.info("Stopping")
-            notifier.stopping()
+            while not stopping.is_set() or is_first_start:
+                async with (
+                    serving(config, console_listeners, notifier, single_node, defaults) as node,
+                    in_background(restart_when_writable(node, restart)),
+                ):
+                    if is_first_start:
+                        notifier.ready()
+                        notify_launcher()
+                        on_ready()
+                    is_first_start = False
+                    await _until_stop_or_restart(node, stopping, notifier)
         await console.flush()
     log.info("Stopped")
     return stopping.status
+
+
+async def _until_stop_or_restart(
+    node: Node, stopping: ShutdownEvent, notifier: SystemdNotifier
+) -> None:
+    waits = [asyncio.create_task(stopping.wait()), asyncio.create_task(until_joining(node))]
+    try:
+        await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        await cancel_and_wait(*waits)
+    if stopping.is_set():
+        log.info("Stopping")
+        notifier.stopping()
 
 
 class ShutdownEvent(asyncio.Event):
@@ -264,7 +281,7 @@ async def serving(
     alerts: Dispatcher | None = None,
     card_dir: str | None = None,
 ) -> AsyncIterator[Node]:
-    """Run a node with all its listeners open. Use this only once per process.
+    """Run a node with all its listeners open.
 
     The caller must hold the lock on the metadata directory. `prepared` is entered before the
     listeners open. Raises GarageLiteError or OSError.
@@ -317,7 +334,10 @@ async def serving(
             release_program_pages()
             give_back_free_memory()
             log.info("Garage Lite %s is ready, node %s", __version__, key.node.hex()[:16])
-            yield node
+            try:
+                yield node
+            finally:
+                gc.unfreeze()  # The process may start another node.
 
 
 def _configure_outgoing(config: Config) -> None:

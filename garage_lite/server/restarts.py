@@ -1,7 +1,8 @@
-"""Restarts a node whose metadata store takes no writes, once its disk takes them again.
+"""Decides when a running node restarts: to join its cluster again, or because its metadata store
+takes no writes and its disk takes them again.
 
-The store has to be opened again, because its files may have been repaired meanwhile, and because
-it is unknown what a failed write has left in them.
+In the second case, the store has to be opened again, because its files may have been repaired
+meanwhile, and because it is unknown what a failed write has left in them.
 
     metadata_dir/recent-restarts    the times of the last restarts after a failure, in milliseconds
 """
@@ -31,7 +32,15 @@ PERIOD_MS: Final = 24 * 3_600_000
 SETTLE_CHECKS: Final = 6
 """For how many checks in a row the disk must take writes after a failure. Meanwhile the alert is
 sent, and a box can begin to check the file system instead."""
+ANSWER_SECONDS: Final = 1.0
+"""Time for the answer to reach the owner who has asked the node to join."""
 _TAG: Final = 1
+
+
+async def until_joining(node: Node) -> None:
+    """Return when the node must be stopped and started again in this process, to join."""
+    await node.membership.restart_wanted.wait()
+    await asyncio.sleep(ANSWER_SECONDS)
 
 
 def recent(times_ms: Sequence[int], now_ms: int) -> list[int]:

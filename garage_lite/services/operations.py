@@ -48,6 +48,7 @@ _MODULES: Final = (
     "web.admin.handlers.layout",
     "web.admin.handlers.losses",
     "web.admin.handlers.mass_changes",
+    "web.admin.handlers.membership",
     "web.admin.handlers.network",
     "web.admin.handlers.node",
     "web.admin.handlers.object_lock",

@@ -78,6 +78,33 @@ COMMANDS: Final = (
         run="remote.nodes:remove",
     ),
     command(
+        "node membership",
+        "Show whether this node was removed, and what you can do about it",
+        shows=True,
+        run="remote.membership:membership",
+    ),
+    command(
+        "node go-on-alone",
+        "Make this removed node a cluster of its own, with the files that it has",
+        YES,
+        run="remote.membership:go_on_alone",
+    ),
+    command(
+        "node join-again",
+        "Make this node join its cluster again; what only it has is set aside",
+        YES,
+        Positional("INVITATION", "Not needed if it has a role there", required=False, many=True),
+        run="remote.membership:join_again",
+    ),
+    command(
+        "node delete-set-aside",
+        "Delete rows that this node has set aside, and the blocks that only they need",
+        YES,
+        Positional("NAME", "As `node membership` shows it"),
+        examples=("--yes 2027-01-03T09-30-00.000000Z",),
+        run="remote.membership:delete_set_aside",
+    ),
+    command(
         "node limit",
         "Show or set a node's storage limit",
         ALL_NODES,

@@ -4,6 +4,7 @@ status         `status`, `health` and `stats`
 health         `events`, `troubles` and `node reachable`
 layout         the `layout` commands
 nodes          cluster membership, invitations and the storage limit
+membership     the choices of a removed node's owner
 bucket         the `bucket` commands
 protection     the `bucket` commands for Object Lock and the presets
 bucket_restore `bucket restore` and `bucket restore-status`

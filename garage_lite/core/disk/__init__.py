@@ -8,6 +8,7 @@ peers or clients.
     losses           the file that records unaccepted losses
     high_water       detects that the metadata is older than at the last run
     moved_metadata   keeps a node from starting on metadata that has moved to another disk
+    set_aside        the metadata that a node had before it joined its cluster again
     footprints       what this node stores for the buckets that have a quota
     monitor          the node's disks and their states
     monitored_files  reports every call and error to the disk that it concerns

@@ -34,6 +34,7 @@ from garage_lite.core.health.remedies import (
     RemedyAction,
     Situation,
     for_offline_node,
+    for_split,
     replacements,
     restoration,
 )
@@ -150,6 +151,9 @@ class Observations:
     outdated_nodes: Mapping[str, str] = field(default_factory=dict)
     """The names of the running nodes that were removed without their handover, by id."""
     is_banned: bool = False
+    """Whether this node is refused by others, and serves nothing."""
+    other_group: Mapping[str, str] = field(default_factory=dict)
+    """The names of the running nodes that follow another layout or refuse this node, by id."""
     layout_version: int = 0
     down_after_seconds: float = AWAY_SECONDS
     """How long a node may be unreachable before it is reported."""
@@ -190,7 +194,7 @@ class Observations:
     @property
     def is_reporter(self) -> bool:
         up = {seen.id for seen in self.nodes if seen.is_up} - self.outdated_nodes.keys()
-        return self.me == min(up, default=self.me)
+        return self.me == min(up - self.other_group.keys(), default=self.me)
 
 
 def conditions(
@@ -280,10 +284,20 @@ LAYOUT_STUCK: Final = ConditionKind(
     lambda off, situation: for_offline_node(off.node, situation, is_blocking=True),
     is_outage=True,
 )
-_RESCUE: Final = (RemedyAction("rescue_files"), RemedyAction("start_empty"))
-NODE_OUTDATED: Final = ConditionKind("node_outdated", lambda *_: _RESCUE)
+_WAY_OUT: Final = RemedyAction("choose_way_out", page="nodes/membership")
+
+
+def _outdated_remedy(outdated: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
+    yield _WAY_OUT if outdated.node == situation.me else RemedyAction("invite_again", page="nodes")
+    yield RemedyAction("rescue_files")
+
+
+NODE_OUTDATED: Final = ConditionKind("node_outdated", _outdated_remedy)
 """Such a node can't write events, so the reporter records it."""
-NODE_BANNED: Final = ConditionKind("node_banned", lambda *_: (RemedyAction("admit"), *_RESCUE))
+NODE_BANNED: Final = ConditionKind("node_banned", lambda *_: (_WAY_OUT, RemedyAction("admit")))
+CLUSTER_SPLIT: Final = ConditionKind(
+    "cluster_split", lambda _, situation: for_split(situation), is_shared=True
+)
 CLOCK_WRONG: Final = ConditionKind(
     "clock_wrong", _clock_remedy, topic=lambda detail: detail.get(WENT_BACK) and "clock_went_back"
 )
@@ -292,7 +306,10 @@ CLOCK_WRONG: Final = ConditionKind(
 def _peer_conditions(
     observed: Observations, open_keys: Collection[str]
 ) -> Iterator[HealthCondition]:
-    for seen in observed.nodes:
+    if observed.other_group:
+        names = sorted(name or node[:16] for node, name in observed.other_group.items())
+        yield observed.own(CLUSTER_SPLIT, others=shortened(", ".join(names), 300))
+    for seen in (one for one in observed.nodes if one.id not in observed.other_group):
         away = observed.uptime_seconds
         if seen.away_seconds is not None:
             # all nodes may be starting together after an outage

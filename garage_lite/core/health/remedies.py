@@ -93,6 +93,22 @@ class Situation:
     cut_off: Collection[str] = ()
     """The nodes that may well be running, but were reached only through nodes that are down. Their
     owners see the same outage, and two sides that each go on alone would be two clusters."""
+    other_group: Collection[str] = ()
+    """The running nodes that follow another layout, or that refuse this node."""
+    me: str = ""
+    """The node whose owner is asking."""
+
+
+def for_split(situation: Situation) -> Iterator[RemedyAction]:
+    """Yield the ways to end a split: this group goes on without the other one, or joins it."""
+    if any(role.node in situation.other_group for role in situation.roles):
+        yield RemedyAction("keep_this_group", page="nodes/gone")
+        yield RemedyAction("join_other_group", page="nodes/membership")
+        return
+    yield RemedyAction("join_other_group", page="nodes/membership")
+    yield RemedyAction("invite_other_group", page="nodes")
+    bans = tuple(AdminCall("RemoveClusterNode", {"id": node}) for node in situation.other_group)
+    yield RemedyAction("shut_out_group", bans)
 
 
 def for_offline_node(

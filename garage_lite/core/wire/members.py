@@ -8,7 +8,7 @@ report which other nodes are admitted.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, IntEnum
 from typing import Any, Final
@@ -68,6 +68,14 @@ class Members:
         if version == 0 and len(self.entries) >= MEMBERS_MAX:
             raise InvalidArgument(f"the cluster remembers at most {MEMBERS_MAX} node keys")
         return Members({**self.entries, node: (version + 1, status)})
+
+    def banned(self) -> set[NodeId]:
+        return {node for node in self.entries if self.status(node) is MemberStatus.REMOVED}
+
+    def without(self, nodes: Collection[NodeId]) -> Members:
+        """Return the members without any entry for these nodes, or `self` if there is none."""
+        kept = {node: entry for node, entry in self.entries.items() if node not in nodes}
+        return self if len(kept) == len(self.entries) else Members(kept)
 
     def merge(self, other: Members) -> Members:
         """Merge two member lists. This is commutative, associative and idempotent up to MEMBERS_MAX

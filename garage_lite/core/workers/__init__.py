@@ -18,6 +18,7 @@
     key_uses         when and from where each access key was last used
     loop_lag         event loop lag measurement
     runtime/         the framework that runs workers, long jobs and repairs
+    membership/      the ways out for a node that was removed
     folders/         moves, copies, deletions and restores of folders
     block/           workers that maintain blocks
     table/           workers that maintain metadata tables

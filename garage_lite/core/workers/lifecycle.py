@@ -185,6 +185,15 @@ class LifecycleWorker:
             if is_held or any(map(may_hold_locks, self._catalog.buckets())):
                 await self._store.tables.agreed_time.record()
 
+    async def pause_as_after_restore(self) -> None:
+        """Apply no rule for a day, since they may be out of date. No step may be running."""
+        if any(map(has_rules, self._catalog.buckets())):
+            for name, value in STATE_AFTER_RESTORE.items():
+                await self._rows.set(name, value)
+            self._run, self._days_row = LifecycleRun.decode(None), RESTORED_ROW
+            self._days = TrustedDays(RESTORED_ROW, self._run.day, self.calendar.day_ms)
+            self._left = self._scan = None
+
     def waits_after_restore(self) -> bool:
         """Return whether this node's restore holds up any rule."""
         return self._days.waits_after_restore and any(map(has_rules, self._catalog.buckets()))

@@ -313,6 +313,14 @@ class Workers:
         self._presence.is_thorough |= thorough
         return self._presence
 
+    async def release_unneeded_blocks(self) -> None:
+        """Have every stored block that this node's rows do not need deleted or handed off."""
+        tracker = self.losses.tracker
+        tracker.due.add(FollowUp.RELEASE_BLOCKS)
+        tracker.round += 1  # A walk that is under way has passed some of those blocks.
+        await tracker.update()
+        await self.block_moves.walk_others_partitions()
+
     def _is_presence_check_running(self) -> bool:
         return self._presence is not None and not self._presence.is_done
 

@@ -14,6 +14,7 @@ simulated.
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import functools
 import random
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
@@ -24,11 +25,14 @@ from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
+from garage_lite.core.layout.membership import Membership
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.net.rpc.peers import Endpoints
+from garage_lite.core.tasks import in_background
 from garage_lite.core.wire.features import FEATURE_LEVEL
 from garage_lite.node import Node, Platform, running_node
+from garage_lite.server.restarts import until_joining
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.sim.harness.doctor import treat
 from tests.sim.harness.files import SimFiles
@@ -115,6 +119,9 @@ class SimNode:
         """Whether the node starts as an update that is not final, and so writes single files."""
         self._update_final = asyncio.Event()
         self._cluster = cluster
+        self.is_restarting = False
+        """Whether the node is restarting by itself. Await `restarted` before stopping it."""
+        self._restart: asyncio.Task[None] | None = None
         self._main: asyncio.Task[None] | None = None
         self._stopping = asyncio.Event()
         self._ended: asyncio.Future[None] | None = None
@@ -130,7 +137,7 @@ class SimNode:
     @property
     def is_outdated(self) -> bool:
         """Whether the node runs, but serves nothing because it was removed before its handover."""
-        return self.running is not None and self.running.layout.handover.is_outdated
+        return self.running is not None and self.running.membership.state is Membership.OUTDATED
 
     async def start(self) -> None:
         """Start the node on the current contents of the disk. Startup errors propagate."""
@@ -167,7 +174,30 @@ class SimNode:
         pack_bytes = self._cluster.pack_bytes
         async with running_node(config, self.key, world, LOG_FILE_BYTES, pack_bytes) as node:
             ready.set_result((node, peers))
-            await self._stopping.wait()
+            async with in_background(self._restart_to_join(node)):
+                await self._stopping.wait()
+
+    async def _restart_to_join(self, node: Node) -> None:
+        """Do as the server does. A test that stops or kills the node meanwhile leaves it off."""
+
+        async def restart() -> None:
+            if self.running is node and not self._stopping.is_set():
+                self.is_restarting = True
+                try:
+                    await self.stop()
+                    await self.start()
+                finally:
+                    self.is_restarting = False
+
+        await until_joining(node)
+        self._restart = self._cluster.loop.create_task(
+            restart(), context=self._cluster.context.copy()
+        )
+
+    async def restarted(self) -> None:
+        """Wait for the end of a restart that the node has asked for, if there is one."""
+        if self.is_restarting and self._restart is not None:
+            await asyncio.shield(self._restart)
 
     def finish_update(self) -> None:
         """End the trial, after which the node writes packs and converts its single files."""
@@ -252,6 +282,8 @@ class Cluster:
     ) -> None:
         """Create the machines. `spare` is the number of extra nodes that initially have no role."""
         self.loop = loop
+        self.context = contextvars.copy_context()
+        """That of the test, which belongs to no node's process."""
         self.seed = seed
         self.copies = copies
         self.block_bytes = block_bytes
@@ -385,6 +417,7 @@ class Cluster:
         for node in self.nodes:
             node.files.fail_if(None)
             node.finish_update()
+            await node.restarted()
             if not node.is_up:
                 await node.start()
         await self.until(self._all_connected)

@@ -15,6 +15,7 @@ import pytest_asyncio
 
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
+from garage_lite.core.cluster.layout.gossip import LayoutGossip
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.losses import LossTracker
 from garage_lite.core.cluster.table.node_state import NodeState
@@ -22,6 +23,7 @@ from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.block.locks import BlockLeases
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.losses import LossRecord
+from garage_lite.core.disk.set_aside import SetAsideRows
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.ids import BucketId
 from garage_lite.core.layout.roles import Parameters
@@ -42,6 +44,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.high_water import HighWaterMarks
+from garage_lite.core.workers.membership.service import NodeMembership
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
@@ -190,7 +193,10 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     )
     disk.store.has_unaccepted_loss = lambda: record.unaccepted is not None
     features = FeatureGate(layout, NoPeers(), state, lambda _: False)
+    gossip = LayoutGossip(layout, Cluster.without_peers(HERE))
+    set_aside = SetAsideRows(files, meta, None)
     context = AdminContext(
+        membership=NodeMembership(workers, gossip, state, features, set_aside, None, None),
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
         catalog=catalog,

@@ -7,7 +7,7 @@ that state.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from garage_lite.core.block.refcount import live_count, references, slice_of_references
@@ -42,6 +42,10 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
 
 
+async def _never(block: BlockHash) -> bool:
+    return False
+
+
 @dataclass(frozen=True, slots=True)
 class BlockStore:
     """The blocks stored on this node."""
@@ -56,6 +60,8 @@ class BlockStore:
     """Returns whether this node owns a block in any active layout version."""
     complete: Callable[[BlockHash], bool]
     """Returns whether this node has all references to a block. See `LocalBlockState.complete`."""
+    is_set_aside: Callable[[BlockHash], Awaitable[bool]] = _never
+    """Returns whether rows that were set aside refer to a block. See core/disk/set_aside.py."""
 
     def local_state(self, block: BlockHash) -> LocalBlockState:
         """Return the current state of a block. The caller must hold the block's lock.
@@ -86,6 +92,17 @@ class BlockStore:
         if (state.owner and state.live) or not await self.leases.is_held_by_backup(block):
             return state
         return replace(state, leased=True, held_by_backup=True)
+
+    async def delete_unless_set_aside(self, block: BlockHash) -> bool:
+        """Delete a block that the node's rows do not need, and return whether it was deleted.
+
+        A block that stays needs no entry in the resync queue, because deleting the set-aside rows
+        queues it again. The caller must hold the block's lock.
+        """
+        if await self.is_set_aside(block):
+            return False
+        await self.files.delete(block)
+        return True
 
     async def status(self, block: BlockHash) -> BlockStatus:
         """Return the status of a block to report to a peer. Raises StorageFailed."""

@@ -33,7 +33,7 @@ PROMISE: Final = "layout/promise"
 ACCEPT: Final = "layout/accept"
 CALL_SECONDS: Final = 5.0
 ROUNDS_MAX: Final = 10
-_ROW: Final = local_row(Table.NODE, b"layout vote")
+VOTE_ROW: Final = local_row(Table.NODE, b"layout vote")
 
 
 class LayoutElection:
@@ -139,7 +139,7 @@ class LayoutElection:
     def _vote(self, number: int) -> Vote:
         """Return the vote on version `number`. Raises InvalidArgument if a later one has been voted
         on."""
-        stored = self._replica.durable.get(_ROW)
+        stored = self._replica.durable.get(VOTE_ROW)
         vote = Vote.decode(stored).for_version(number) if stored is not None else Vote(number)
         if vote.number != number:
             raise InvalidArgument(f"layout version {number} was decided before")
@@ -147,7 +147,7 @@ class LayoutElection:
 
     async def _persist(self, vote: Vote) -> None:
         now_ms = self._clock.now_ms()
-        await self._replica.apply([Update(_ROW, vote.encode())], now_ms, None, True)
+        await self._replica.apply([Update(VOTE_ROW, vote.encode())], now_ms, None, True)
 
 
 _NO_RESPONSE: Final = object()

@@ -75,7 +75,7 @@ class FeatureGate:
         self.is_on_trial = is_on_trial
         """Returns whether a node's update is not final yet."""
         layout.on_change(self._update_level)
-        layout.records_handovers = lambda node: self.level_of(node) >= Feature.HANDOVER_RECORD.level
+        layout.level_of = self.level_of
         peers.on_connected(self._record)
 
     def supports(self, feature: Feature) -> bool:

@@ -5,6 +5,8 @@ each connected peer. If the digests differ, both sides merge the other's history
 CRDTs, so reordered, lost and repeated messages do no harm. Each round also acknowledges the
 versions that this node's writes no longer hold back. This module must not interpret the layout.
 
+A removed node takes part too. That is how it finds its majority, and learns of a new role.
+
     layout/exchange: [digest, history | nil] -> history | nil      nil: identical, or not needed yet
 """
 
@@ -17,19 +19,22 @@ from typing import Final
 
 from blake3 import blake3
 
-from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.layout.state import ClusterLayout, split_error
 from garage_lite.core.errors import (
     GarageLiteError,
     InvalidArgument,
     LayoutFork,
     NodeOutdated,
     StaleLayout,
+    Unavailable,
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
+from garage_lite.core.layout.older_releases import may_still_serve, must_withhold
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.wire.features import Feature
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import URGENT
 
@@ -40,6 +45,8 @@ ROUND_SECONDS: Final = 10.0
 CALL_SECONDS: Final = 5.0
 DEBOUNCE_SECONDS: Final = 0.02
 """Delay after a change, so that a burst of changes is sent in one round."""
+_NO_DIGEST: Final = b""
+"""It equals no digest, so the answer is the peer's history."""
 
 
 class LayoutGossip:
@@ -47,8 +54,8 @@ class LayoutGossip:
     closed."""
 
     def __init__(self, layout: ClusterLayout, cluster: Cluster) -> None:
-        self._layout = layout
-        self._cluster = cluster
+        self.layout = layout
+        self.cluster = cluster
         self._changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._encoding: tuple[LayoutHistory, bytes] | None = None
@@ -65,7 +72,7 @@ class LayoutGossip:
         await cancel_and_wait(self._task)
 
     def _on_connected(self, node: NodeId, level: int) -> None:
-        self._layout.compared_peers.discard(node)
+        self.layout.compared_peers.discard(node)
         self._changed.set()
 
     async def exchange_with(self, node: NodeId) -> None:
@@ -73,51 +80,82 @@ class LayoutGossip:
 
         Raises RPC errors and StorageFailed.
         """
-        self._layout.refuse_if_removed()
         try:
-            if (reply := await self._call(node, [_digest(self._encoded()), None])) is not None:
-                # The peer is still sent this history, and rejects it too.
-                with contextlib.suppress(LayoutFork):
-                    await self._merge_from(node, reply)
-                self._refuse_if_withheld(node, reply)
-                merged = self._encoded()
-                await self._call(node, [_digest(merged), None if merged == reply else merged])
+            await self._exchange(node)
         except PeerFailed as error:
             if error.code == LayoutFork.__name__:
                 self._note_fork(node, error.message)
             elif error.code == NodeOutdated.__name__:
-                self._layout.outdated_peers.add(node)
-                self._layout.forked_peers.pop(node, None)
-                self._layout.compared_peers.discard(node)
+                self._note_outdated(node)
             raise
-        if reply is None or node not in self._layout.forked_peers:
+
+    async def _exchange(self, node: NodeId) -> None:
+        digest = _NO_DIGEST if self.layout.is_frozen else _digest(self._encoded())
+        if (reply := await self._call(node, [digest, None])) is None:
+            return self._agree_with(node)
+        theirs = LayoutHistory.decode(reply)
+        try:
+            await self._merge_from(node, theirs)
+        except LayoutFork:
+            await self._send_history(node, theirs)  # The peer learns of the split too.
+        else:
+            await self._send_history(node, theirs)
             self._agree_with(node)
 
-    def _refuse_if_withheld(self, node: NodeId, theirs: bytes) -> None:
-        if self._layout.withholds_from(node, LayoutHistory.decode(theirs)):
-            text = (
-                f"Node {node.hex()[:16]} was removed, and is not sent the new layout, because its"
-                " version could erase its data. Update it."
-            )
-            if node not in self._withheld_from:
-                self._withheld_from.add(node)
-                log.warning("%s", text)
-            raise StaleLayout(text)
+    async def _send_history(self, node: NodeId, theirs: LayoutHistory) -> None:
+        self._refuse_if_withheld(node, theirs)
+        mine = self._encoded()
+        try:
+            await self._call(node, [_digest(mine), None if self.layout.history == theirs else mine])
+        except PeerFailed as error:
+            if error.code == LayoutFork.__name__:
+                self.layout.note_other_group(node, theirs)
+            raise
+
+    async def history_of(self, node: NodeId) -> LayoutHistory:
+        """Return a peer's history without merging it. Raises RPC errors and StorageFailed."""
+        if (reply := await self._call(node, [_NO_DIGEST, None])) is None:
+            raise Unavailable(f"node {node.hex()[:16]} did not send its layout")
+        return LayoutHistory.decode(reply)
+
+    async def follows_same_layout(self, node: NodeId) -> bool:
+        """Return whether a peer is known to be in this node's group. It is asked if necessary."""
+        if node not in self.layout.compared_peers:
+            await self._try_exchange(node)
+        return node in self.layout.compared_peers
+
+    def _refuse_if_withheld(self, node: NodeId, theirs: LayoutHistory) -> None:
+        mine = self.layout.history
+        if not must_withhold(mine, theirs, node, self.layout.level_of(node)):
+            return
+        text = (
+            f"Node {node.hex()[:16]} was removed, and is not sent the new layout, because its"
+            " version could erase its data or stop serving. Update it."
+        )
+        if node not in self._withheld_from:
+            self._withheld_from.add(node)
+            log.warning("%s", text)
+        if may_still_serve(mine, theirs):
+            self._note_fork(node, split_error().message)
+        else:
+            self._note_outdated(node)
+        raise StaleLayout(text)
 
     def _agree_with(self, node: NodeId) -> None:
-        self._layout.forked_peers.pop(node, None)
-        self._layout.outdated_peers.discard(node)
-        self._layout.compared_peers.add(node)
+        self.layout.forked_peers.pop(node, None)
+        self.layout.other_histories.pop(node, None)
+        self.layout.outdated_peers.discard(node)
+        self.layout.compared_peers.add(node)
 
     def _encoded(self) -> bytes:
         """Return the encoded history. It is cached, because every exchange needs it."""
-        history = self._layout.history
+        history = self.layout.history
         if self._encoding is None or self._encoding[0] is not history:
             self._encoding = history, history.encode()
         return self._encoding[1]
 
     async def _call(self, node: NodeId, payload: list[bytes | None]) -> bytes | None:
-        response = await self._cluster.call(
+        response = await self.cluster.call(
             node, ENDPOINT, payload, timeout=CALL_SECONDS, priority=URGENT
         )
         if response.payload is not None and not isinstance(response.payload, bytes):
@@ -125,43 +163,63 @@ class LayoutGossip:
         return response.payload
 
     async def _on_exchange(self, request: RpcRequest) -> bytes | None:
-        self._layout.refuse_if_removed()
+        if self.layout.is_frozen:
+            self.layout.refuse_if_removed()
         match request.payload:
             case [bytes() as digest, None, *_]:
-                mine = self._encoded()
-                if _digest(mine) != digest:
-                    # Such a peer gets the history only from `exchange_with`, which sees its own.
-                    return None if self._layout.is_older_former_node(request.peer) else mine
-                self._agree_with(request.peer)
-                return None
-            case [bytes(), bytes() as theirs, *_]:
+                return self._answer_digest(request.peer, digest)
+            case [bytes(), bytes() as encoded, *_]:
+                theirs = LayoutHistory.decode(encoded)
                 await self._merge_from(request.peer, theirs)
-                if LayoutHistory.decode(theirs).floor >= self._layout.history.floor:
+                if theirs.floor >= self.layout.history.floor:
                     self._agree_with(request.peer)
                 return None
         raise InvalidArgument("expected a digest and a layout")
 
-    async def _merge_from(self, node: NodeId, theirs: bytes) -> None:
-        """Merge a peer's history. Raises LayoutFork or StorageFailed.
+    def _answer_digest(self, peer: NodeId, digest: bytes) -> bytes | None:
+        layout, mine = self.layout, self._encoded()
+        if _digest(mine) == digest:
+            self._agree_with(peer)
+            return None
+        is_older = layout.level_of(peer) < Feature.JOINING_AGAIN.level
+        if is_older and peer in self._withheld_from and peer in layout.forked_peers:
+            raise split_error()  # Release 0.5.0 then reports the split too.
+        if is_older and peer not in layout.compared_peers:
+            # It gets the history from `exchange_with`, which sees its own first.
+            self._changed.set()
+            raise StaleLayout("the layouts have not been compared yet")
+        return mine
 
-        A peer with a different layout under the same number is marked as forked until its history
-        agrees.
+    async def _merge_from(self, node: NodeId, theirs: LayoutHistory) -> None:
+        """Merge a peer's history. Raises LayoutFork, NodeOutdated or StorageFailed.
+
+        A peer of another group is marked as forked until its history agrees.
         """
         try:
-            await self._layout.merge(LayoutHistory.decode(theirs))
+            await self.layout.merge(theirs, node)
         except LayoutFork as fork:
             self._note_fork(node, fork.message)
             raise
+        except NodeOutdated:
+            self.layout.forked_peers.pop(node, None)  # This node is in no group.
+            raise
 
     def _note_fork(self, node: NodeId, message: str) -> None:
-        if node not in (forked := self._layout.forked_peers):
+        if node not in (forked := self.layout.forked_peers):
             if message not in forked.values():
                 log.error("%s Detected when contacting node %s.", message, node.hex()[:16])
             forked[node] = message
-        self._layout.compared_peers.discard(node)
+        self.layout.outdated_peers.discard(node)
+        self.layout.compared_peers.discard(node)
+
+    def _note_outdated(self, node: NodeId) -> None:
+        self.layout.outdated_peers.add(node)
+        self.layout.forked_peers.pop(node, None)
+        self.layout.other_histories.pop(node, None)
+        self.layout.compared_peers.discard(node)
 
     async def _run(self) -> None:
-        while not self._layout.handover.is_outdated:
+        while True:
             self._changed.clear()
             await self._round()
             with contextlib.suppress(TimeoutError):
@@ -171,16 +229,17 @@ class LayoutGossip:
 
     async def _round(self) -> None:
         try:
-            if self._layout.may_advance:
-                await self._layout.advance()
+            if self.layout.may_advance:
+                await self.layout.advance()
         except GarageLiteError as error:
             log.warning("the layout can't be acknowledged: %s", error)
-        peers = sorted(self._cluster.peers.connected())
-        for gone in self._layout.forked_peers.keys() - set(peers):
-            del self._layout.forked_peers[gone]
+        peers = sorted(self.cluster.peers.connected())
+        for by_peer in (self.layout.forked_peers, self.layout.other_histories):
+            for gone in by_peer.keys() - set(peers):
+                del by_peer[gone]
         self._withheld_from.intersection_update(peers)
-        self._layout.outdated_peers.intersection_update(peers)
-        self._layout.compared_peers.intersection_update(peers)
+        self.layout.outdated_peers.intersection_update(peers)
+        self.layout.compared_peers.intersection_update(peers)
         await asyncio.gather(*(self._try_exchange(node) for node in peers))
 
     async def _try_exchange(self, node: NodeId) -> None:

@@ -3,6 +3,9 @@
 An edit is durable before it becomes visible. Every table write holds the *ack lock*: the node
 acknowledges a layout version only when none of its writes still runs under an older one.
 
+A node that others have left out or banned serves only while it is connected to a majority of its
+layout's storage nodes that agree with it (see core/layout/groups.py).
+
 This module must not know how nodes find each other. Other nodes' histories arrive through `merge`,
 and the gossip layer subscribes with `on_change`.
 """
@@ -34,6 +37,7 @@ from garage_lite.core.errors import (
     StaleLayout,
 )
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
+from garage_lite.core.layout.groups import gone_alone, is_storage_majority
 from garage_lite.core.layout.handover import HandoverRecord, handovers
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -43,11 +47,12 @@ from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.ports import Clock
-from garage_lite.core.quorum import Consistency, quorums
+from garage_lite.core.quorum import Consistency
 from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TimeSlice
 from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.features import FEATURE_LEVEL, Feature
 
 log = logging.getLogger(__name__)
 
@@ -55,6 +60,11 @@ ROW: Final = local_row(Table.NODE, b"cluster layout")
 _HANDOVER_ROW: Final = local_row(Table.NODE, b"cluster layout handover")
 SINGLE_NODE_ZONE: Final = "dc1"
 SINGLE_NODE_TAG: Final = "default"
+
+_LEFT_OUT: Final = (
+    "Other nodes have removed this one from their cluster. It keeps its data, and serves requests"
+    " only together with a majority of its layout. See `garage-lite troubles`."
+)
 
 T = TypeVar("T")
 
@@ -80,6 +90,35 @@ class Skipped(NamedTuple):
 
 TARGET_REPLICATION_FACTOR: Final = 3
 """The replication factor at which the cluster keeps working after the loss of one node."""
+
+
+def layout_rows(history: LayoutHistory, record: HandoverRecord) -> list[Update]:
+    """Return the rows that store a node's layout. They belong in one record."""
+    return [Update(ROW, history.encode()), Update(_HANDOVER_ROW, record.encode())]
+
+
+def split_error() -> LayoutFork:
+    text = (
+        "The cluster has split into two groups with different layouts, and each serves its own"
+        " files. `garage-lite troubles` says how to make one cluster again."
+    )
+    return LayoutFork(coded("layout.split", text))
+
+
+def _fork_error(number: int) -> LayoutFork:
+    text = (
+        "Two different cluster layouts were applied as version {n}, and each group of nodes"
+        " rejects the other's. `garage-lite troubles` says how to make one cluster again."
+    )
+    return LayoutFork(coded("layout.fork", text, n=number))
+
+
+class _LeftOut(NodeOutdated):
+    """A history has retired a version without this node's handover."""
+
+
+async def _not_known(node: NodeId) -> bool:
+    return False
 
 
 class ClusterLayout:
@@ -114,16 +153,22 @@ class ClusterLayout:
         self._writing: Counter[int] = Counter()
         """The number of this node's writes in flight, by the layout version they began under."""
         self.forked_peers: dict[NodeId, str] = {}
-        """Peers that have a different layout under an active version number, each with an error
-        message. Their quorums are not valid here."""
+        """The connected peers that serve in another group, each with an error message. Their
+        quorums are not valid here."""
+        self.other_histories: dict[NodeId, LayoutHistory] = {}
+        """The histories of the connected peers that can't be merged with this node's."""
         self.outdated_peers: set[NodeId] = set()
         """The connected peers that say that they are outdated (see core/layout/handover.py)."""
         self.banned_by: Set[NodeId] = frozenset()
         """The peers that refuse this node's connections, so that it can't learn their layout."""
         self.compared_peers: set[NodeId] = set()
         """The peers with which the history has been merged both ways since they connected."""
-        self.records_handovers: Callable[[NodeId], bool] = lambda node: True
-        """Returns whether a node's release finds out that the node is outdated."""
+        self.level_of: Callable[[NodeId], int] = lambda node: FEATURE_LEVEL
+        """Returns a node's last known feature level."""
+        self.has_no_rows: Callable[[NodeId], Awaitable[bool]] = _not_known
+        """Asks a peer whether it has no rows outside the catalog."""
+        self.on_other_group: Callable[[], None] = lambda: None
+        """Called whenever a history arrives that belongs to another group."""
         self._newest_accepted = 0
         """The highest layout version of a message that was accepted."""
         self._listeners: list[Callable[[], None]] = []
@@ -135,7 +180,7 @@ class ClusterLayout:
         self._publish(stored)
         self.handover = self._load_handover() if row else HandoverRecord()
         if self.handover.is_outdated:
-            log.warning("%s", self._removal().message)
+            log.warning("%s", _LEFT_OUT)
         self._warn_of_other_factors()
 
     history: LayoutHistory
@@ -177,8 +222,34 @@ class ClusterLayout:
 
     @property
     def is_removed(self) -> bool:
-        """Whether the cluster has gone on without this node, so that it must not use its rows."""
-        return self.handover.is_outdated or (bool(self.banned_by) and self.is_banned)
+        """Whether others have left this node out or banned it, and it has no majority. It must not
+        use its rows then."""
+        if self.handover.is_outdated:
+            return self.is_frozen or not self._has_majority
+        return bool(self.banned_by) and self.is_banned and not self._has_majority
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether this node was left out after it had adopted the layout that removes it.
+
+        Its history is then that of the other group, so a peer with the same history proves nothing.
+        It merges no history any more.
+        """
+        return self.handover.is_outdated and self.node not in self.history.current.storage_nodes
+
+    @property
+    def _group(self) -> set[NodeId]:
+        return {self.node, *self.compared_peers.difference(self.banned_by)}
+
+    @property
+    def _has_majority(self) -> bool:
+        return is_storage_majority(self.history.current, self._group)
+
+    @property
+    def _is_whole_group(self) -> bool:
+        """Whether all storage nodes of the layout agree with this one, so none has left it out."""
+        storage = self.history.current.storage_nodes
+        return self.node in storage and self._group.issuperset(storage)
 
     def refuse_if_removed(self) -> None:
         if self.is_removed:
@@ -187,26 +258,9 @@ class ClusterLayout:
     def _removal(self) -> NodeOutdated:
         text = (
             "Node {node} was removed from the cluster, and serves no requests."
-            " `garage-lite troubles` says how to rescue its files."
+            " `garage-lite troubles` says what its owner can do."
         )
         return NodeOutdated(coded("layout.outdated", text, node=self.node.hex()[:16]))
-
-    def is_older_former_node(self, peer: NodeId) -> bool:
-        """Return whether a peer was removed, and runs a release that keeps no handover record."""
-        return not self.records_handovers(peer) and peer in self.history.former_nodes()
-
-    def withholds_from(self, peer: NodeId, theirs: LayoutHistory) -> bool:
-        """Return whether a peer must not learn of its removal, because it could erase its data.
-
-        Removed nodes that make up a read quorum are told, or they would keep serving old files.
-        """
-        known = theirs.current
-        removed = set(known.storage_nodes) - set(self.history.nodes())
-        return (
-            self.is_older_former_node(peer)
-            and peer in removed
-            and len(removed) < quorums(known.copies, self.mode).read
-        )
 
     def owns_block(self, block: BlockHash) -> bool:
         """Return whether an active version assigns the block to this node, or there is no layout
@@ -250,11 +304,14 @@ class ClusterLayout:
     @property
     def may_advance(self) -> bool:
         """Whether `advance` would acknowledge anything new."""
-        return self._advanced(self.history, self.handover) != self.history
+        if self.is_frozen:
+            return False
+        has_news = self._advanced(self.history, self.handover) != self.history
+        return has_news or (self.handover.is_outdated and self._is_whole_group)
 
     async def advance(self) -> None:
         """Advance this node's trackers as far as possible."""
-        await self._edit(lambda history, now_us: history)
+        await self._edit(lambda history, now_us: history, while_removed=True)
 
     async def synced(self, number: int) -> None:
         """Record that this node pushed all its rows in a round that began at ack floor `number`."""
@@ -321,7 +378,7 @@ class ClusterLayout:
         before, staged = known.current, known.staging
         applied, _ = await _in_thread(lambda: self._applied(known, number, now_us))
         planned = applied.current
-        self._check_roles(planned)
+        await self._check_roles(planned)
         chosen = (
             planned
             if self._elect is None
@@ -345,27 +402,31 @@ class ClusterLayout:
             )
         return statistics(planned, before)
 
-    def _check_roles(self, planned: LayoutVersion) -> None:
-        """Raise InvalidArgument if a node's role would stop writes, or bring old rows back."""
-        for node in planned.roles.keys() & self.forked_peers.keys():
-            raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
-        former = self.history.former_nodes() - {self.node}
-        doubtful = self.outdated_peers | (former - self.compared_peers)
-        outdated = sorted(doubtful.intersection(planned.storage_nodes))
-        copies = min(planned.copies, planned.data_copies)
-        if len(outdated) > copies - quorums(copies, Consistency.CONSISTENT).write:
-            text = (
-                "Node {node} was removed earlier, and is offline or still has its old data, so this"
-                " role would stop uploads. Switch it on, and follow `garage-lite troubles`."
-            )
-            raise InvalidArgument(coded("layout.outdated_node", text, node=outdated[0].hex()[:16]))
-        for node in sorted(former.intersection(planned.roles)):
-            if not self.records_handovers(node):
+    async def _check_roles(self, planned: LayoutVersion) -> None:
+        """Raise InvalidArgument if a node would not take its role, or would bring old rows back."""
+        for node in sorted(planned.roles.keys() - self.history.nodes() - {self.node}):
+            if await self._needs_update(node):
                 text = (
-                    "Node {node} was removed earlier, and its version could bring deleted files"
-                    " back. Update it and let it connect before you give it a role."
+                    "Node {node} was removed earlier, and may still have old data that its version"
+                    " can't set aside. Update it and let it connect before you give it a role."
                 )
                 raise InvalidArgument(coded("layout.older_node", text, node=node.hex()[:16]))
+        for node in sorted(planned.roles.keys() & self.forked_peers.keys()):
+            text = (
+                "Node {node} serves files in a separate cluster, so it can't have a role here."
+                " Remove it from the layout, or let its owner choose “Join again”."
+            )
+            raise InvalidArgument(coded("layout.other_group", text, node=node.hex()[:16]))
+
+    async def _needs_update(self, node: NodeId) -> bool:
+        """Return whether a node without a role runs an older release, and may have old rows."""
+        level = self.level_of(node)
+        if level >= Feature.JOINING_AGAIN.level:
+            return False
+        if level >= Feature.HANDOVER_RECORD.level:  # It knows whether it has handed over.
+            return node in self.outdated_peers
+        was_removed = node in self.outdated_peers or node in self.history.former_nodes()
+        return was_removed and not await self.has_no_rows(node)
 
     async def revert(self) -> None:
         """Discard the staged changes."""
@@ -393,26 +454,55 @@ class ClusterLayout:
         await self._edit(edit)
         return skipped
 
-    async def merge(self, other: LayoutHistory) -> None:
-        """Merge another node's history.
+    async def merge(self, other: LayoutHistory, sender: NodeId | None = None) -> None:
+        """Merge another node's history, unless the two belong to different groups.
 
-        Raises LayoutFork, and merges nothing, if it has a different layout under a version number
-        that is active here. Raises NodeOutdated if it has gone on without this node's handover.
+        Then nothing is merged. That raises LayoutFork if this node serves in its own group, and
+        NodeOutdated if it does not.
         """
         forks = self.history.forks(other)
         if not forks and other.forks(self.history, retired=True):
             return  # Merging could replace the retired version that shows the fork to its sender.
         if (passed := self.history.forks(other, retired=True)) and has_data(self._replica.store):
             forks = passed  # A higher number does not say which group has the right data.
-        if forks:
-            text = (
-                "Two different cluster layouts were applied as version {n}, and each group of nodes"
-                " rejects the other's. Choose the group to keep, and remove the other nodes from"
-                " its layout. Stop those nodes, export the files that only they have, and start"
-                " them empty."
-            )
-            raise LayoutFork(coded("layout.fork", text, n=forks[-1]))
-        await self._edit(lambda history, now_us: history.merge(other))
+        is_left_out = False
+        if not forks and not self.is_frozen:
+            try:
+                await self._edit(lambda history, now_us: history.merge(other), while_removed=True)
+                return
+            except _LeftOut:
+                is_left_out = True
+        if sender is not None:
+            self.note_other_group(sender, other)
+        if is_left_out:
+            await self._note_left_out()
+        self.refuse_if_removed()
+        raise _fork_error(forks[-1]) if forks else split_error()
+
+    def note_other_group(self, peer: NodeId, history: LayoutHistory) -> None:
+        """Remember that a peer follows this history, which can't be merged with this node's."""
+        self.compared_peers.discard(peer)
+        self.other_histories[peer] = history
+        self.on_other_group()
+
+    async def _note_left_out(self) -> None:
+        """Record that this node was left out, so that it knows after a restart."""
+        async with self._editing:
+            if not self.handover.is_outdated and not self._is_whole_group:
+                self.handover = self.handover._replace(is_outdated=True)  # even if the write fails
+                log.warning("%s", _LEFT_OUT)
+                await self._store(self.history, self.handover)
+
+    async def go_on_alone(self, role: NodeRole) -> None:
+        """Replace the layout by one in which this node stores everything. No row is dropped."""
+        async with self._editing:
+            alone = gone_alone(self.history, self.node, role, self._clock.now_us())
+            record = HandoverRecord(alone.current.number)
+            await self._store(alone, record)
+            self.handover = record
+            self.compared_peers.clear()
+            self._publish(alone)
+        self._notify()
 
     async def use_single_node(self, capacity: int) -> None:
         """Assign all partitions to this node if no layout was ever applied, for `--single-node`.
@@ -442,25 +532,28 @@ class ClusterLayout:
         await self._edit(edit)
         log.info("Created a single-node layout: zone dc1, capacity %d bytes.", capacity)
 
-    async def _edit(self, edit: Edit, handed_over: int = 0) -> None:
+    async def _edit(self, edit: Edit, handed_over: int = 0, *, while_removed: bool = False) -> None:
+        """Raises _LeftOut, and changes nothing, if the result lacks this node's handover."""
         async with self._editing:
-            self.refuse_if_removed()
+            if self.is_frozen or not while_removed:
+                self.refuse_if_removed()
             known, now_us = self.history, self._clock.now_us()
-            record = HandoverRecord(max(handed_over, self.handover.version))
+            is_outdated = self.handover.is_outdated and not self._is_whole_group
+            record = HandoverRecord(max(handed_over, self.handover.version), is_outdated)
             changed = self._advanced(edit(known, now_us), record)
             if (changed, record) == (known, self.handover):
                 return
             is_missed = known.misses_handover(self.node, record.version, changed)
             if is_missed and has_data(self._replica.store):
-                self.handover = record._replace(is_outdated=True)  # even if the write fails
-                log.warning("%s", self._removal().message)
-                await self._store(known, self.handover)
-                raise self._removal()
+                raise _LeftOut
             if changed.current.number > known.current.number:
                 await self._drop_regained(changed)
             await self._store(changed, record)
             self.handover = record
             self._publish(changed)
+        self._notify()
+
+    def _notify(self) -> None:
         for listener in self._listeners:
             listener()
 
@@ -473,8 +566,7 @@ class ClusterLayout:
         await self._drop(shard for shard in ASSIGNED_SHARDS if shard in gained)
 
     async def _store(self, history: LayoutHistory, record: HandoverRecord) -> None:
-        rows = [Update(ROW, history.encode()), Update(_HANDOVER_ROW, record.encode())]
-        await self._replica.apply(rows, self._clock.now_ms(), None, True)
+        await self._replica.apply(layout_rows(history, record), self._clock.now_ms(), None, True)
 
     def _load_handover(self) -> HandoverRecord:
         with contextlib.suppress(DamagedRow):  # Without the record, nothing counts as handed over.

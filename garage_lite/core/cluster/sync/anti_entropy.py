@@ -58,6 +58,7 @@ class AntiEntropy:
         SyncService(store, digests, layout, recovering, cluster.endpoints, counts)
         peers = PeerIncarnations(cluster, layout, store, state, clock, recovering)
         exchange = RowExchange(cluster, layout, store, tables.rows, digests, throttle, level_of)
+        layout.has_no_rows = exchange.has_no_rows
         tombstones = TombstoneCollector(cluster, layout, store, tables.rows)
         return cls(
             store,

@@ -30,7 +30,7 @@ from garage_lite.core.sync.recovery import RecoveryProgress, RecoverySources, re
 from garage_lite.core.table.schema import is_local
 from garage_lite.core.table.specs import SPECS, TableGroup
 from garage_lite.core.tasks import wait_for_event
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.coded import code_of, coded
 
 log = logging.getLogger(__name__)
 
@@ -48,6 +48,13 @@ OUT_OF_DATE: Final = "recovery.out_of_date"
 """The code of the reason of a recovery if a peer remembers a newer store."""
 MISSED_COLLECTION: Final = "recovery.missed_collection"
 """The same after a collection without this node."""
+JOINED_AGAIN: Final = coded("recovery.joined_again", "it has joined its cluster again")
+"""The reason of a recovery after the node's rows were set aside."""
+
+
+def recovery_state(reason: str) -> dict[str, bytes | None]:
+    """Return the node state with which a store without replicated rows recovers at its start."""
+    return {_STATE: RecoveryProgress(reason, stale=False).encode(), _INCOMPLETE: None}
 
 
 async def _ignore_end(reason: str, is_complete: bool) -> None:

@@ -37,6 +37,8 @@ CLOSED_SECONDS: Final = 7 * 24 * 3600
 """How long an expired or revoked invitation is remembered, so that a late joiner gets a specific
 error."""
 EXPIRY_SECONDS_MAX: Final = 30 * 24 * 3600
+CALLER_MS: Final = 180_000
+"""A running node dials at least once a minute, so one that is silent this long has stopped."""
 _MEMBERS: Final = "members"
 _INVITATIONS: Final = "invitations"
 
@@ -104,6 +106,8 @@ class Admission:
         self._entropy = entropy
         self._state_store: StateStore | None = None
         self._open: list[OpenInvitation] = []
+        self._banned_at_ms: dict[NodeId, int] = {}
+        """When each banned node last tried to connect. It is bounded like the members."""
         self._editing = asyncio.Lock()
         self._listeners: list[Callable[[], None]] = []
 
@@ -142,6 +146,7 @@ class Admission:
         self.refused += 1
         name = node.hex()[:16]
         if self.members.status(node) is MemberStatus.REMOVED:
+            self._banned_at_ms[node] = self._clock.monotonic_ms()
             raise Removed(
                 f"node {name} was removed from the cluster and is not allowed to reconnect"
             )
@@ -149,6 +154,12 @@ class Admission:
             f'node {name} is not admitted: this cluster has rpc_admission = "explicit". Invite it '
             "(`garage-lite node invite`), or admit it with `garage-lite node connect`"
         )
+
+    def banned_callers(self) -> set[NodeId]:
+        """Return the banned nodes that are running, since they keep trying to connect."""
+        since_ms = self._clock.monotonic_ms() - CALLER_MS
+        recent = {node for node, at_ms in self._banned_at_ms.items() if at_ms > since_ms}
+        return {node for node in recent if not self.admits(node)}
 
     def check_not_removed(self, node: NodeId) -> None:
         """Raise Removed, with a message for the administrator, if the node was removed."""
@@ -182,12 +193,23 @@ class Admission:
         async with self._editing:
             await self._change(self.members.with_status(node, MemberStatus.ADMITTED))
 
-    async def remove(self, node: NodeId) -> None:
-        """Ban a key on every node. Raises InvalidArgument for this node's own key."""
-        if node == self._me:
+    async def remove(self, *nodes: NodeId) -> None:
+        """Ban keys on every node, all at once. Raises InvalidArgument for this node's own key."""
+        if self._me in nodes:
             raise InvalidArgument("a node can't remove itself: run this on another node")
         async with self._editing:
-            await self._change(self.members.with_status(node, MemberStatus.REMOVED))
+            members = self.members
+            for node in nodes:
+                members = members.with_status(node, MemberStatus.REMOVED)
+            await self._change(members)
+
+    async def forget_bans(self, nodes: Collection[NodeId]) -> None:
+        """Forget this node's bans of these nodes, before it joins their group.
+
+        Unlike admitting them, this changes nothing in that group. Its own bans arrive by gossip.
+        """
+        async with self._editing:
+            await self._change(self.members.without(self.members.banned().intersection(nodes)))
 
     async def merge(self, other: Members) -> bool:
         """Merge the member list of an admitted peer, and return whether anything changed."""
@@ -277,8 +299,9 @@ class Admission:
             raise InvitationExpired("the invitation has expired or was revoked")
         if found.joined not in (None, joiner):
             raise InvitationUsed("the invitation was used by another node: ask for a new one")
-        if self.members.status(joiner) is MemberStatus.REMOVED:
-            raise Removed("this node's key was removed from the cluster: it needs a new one")
+        # An invitation lifts a ban, unless the node had used it before it was banned.
+        if found.joined == joiner and self.members.status(joiner) is MemberStatus.REMOVED:
+            raise Removed("this node was removed after it had used the invitation: ask for another")
         return found
 
     async def redeem(self, key: bytes, joiner: NodeId) -> None:

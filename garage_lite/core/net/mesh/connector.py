@@ -106,7 +106,16 @@ class Connector:
             fraction = int.from_bytes(self._local.entropy.token(2), "big") / 65536
             self._book.failed(node, tried, self._local.monotonic_ms(), fraction)
             self._warnings.dial_failed(node, error)
+            if self._has_left_for_good(node):
+                self._book.forget(node)
         self._wake.set()
+
+    def _has_left_for_good(self, node: NodeId) -> bool:
+        """Return whether a node has banned this one, and has no role in the layout in which this
+        one has. Further dials would make it report a split that is over."""
+        layout = self._book.layout_nodes()
+        is_elsewhere = self._local.key.node in layout and node not in layout
+        return is_elsewhere and node in self._warnings.banned_by
 
     async def _dial_at(self, node: NodeId, places: list[Address]) -> None:
         """Connect to a node directly, or else through a relay.

@@ -26,7 +26,7 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.frames import WireDamaged
-from garage_lite.core.wire.members import read_members
+from garage_lite.core.wire.members import Members, read_members
 from garage_lite.core.wire.peer_book import FORGET_MS, PeerBook
 
 log = logging.getLogger(__name__)
@@ -80,6 +80,8 @@ class Gossip:
         self._saved_relayed = b""
         self._turn = 0
         self._own = own
+        self.follows_same_layout: Callable[[NodeId], Awaitable[bool]] = _always
+        """Returns whether a peer is in this node's group (see core/layout/groups.py)."""
         admission.on_change(self._mark_members_changed)
 
     def load(self, state_store: StateStore) -> None:
@@ -151,7 +153,7 @@ class Gossip:
     async def _send(self, node: NodeId, message: list[Any]) -> None:
         try:
             reply = await self._call(node, GOSSIP, message, CALL_SECONDS)
-            await self._merge(reply.payload)
+            await self._merge(node, reply.payload)
         except NodeError as error:
             log.debug("no gossip with node %s: %s", node.hex()[:16], error)
 
@@ -162,7 +164,7 @@ class Gossip:
                 response = [NEWS, self._entries(), self._members()]
             case _:
                 response = [NEWS, [], []]
-        await self._merge(request.payload)
+        await self._merge(request.peer, request.payload)
         return response
 
     async def run(self) -> None:
@@ -197,13 +199,25 @@ class Gossip:
     def _members(self) -> list[Any]:
         return self._admission.members.to_wire()
 
-    async def _merge(self, payload: Any) -> None:
+    async def _merge(self, peer: NodeId, payload: Any) -> None:
         match payload:
             case [str(), gossip, members, *_]:
-                await self._admission.merge(read_members(members))
+                await self._merge_members(peer, read_members(members))
                 news = self._book.merge(gossip, self._clock.monotonic_ms(), self._admission.admits)
                 if news:
                     self.mark_changed(news)
                     self._learnt()
                 return
         raise WireDamaged("a peer's gossip can't be read")
+
+    async def _merge_members(self, peer: NodeId, theirs: Members) -> None:
+        """Only a peer of this node's own group can ban a node that has a role here."""
+        known = self._admission.members.banned()
+        with_role = theirs.banned().intersection(self._book.layout_nodes()) - known
+        if with_role and not await self.follows_same_layout(peer):
+            theirs = theirs.without(with_role)
+        await self._admission.merge(theirs)
+
+
+async def _always(peer: NodeId) -> bool:
+    return True

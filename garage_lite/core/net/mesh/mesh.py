@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from typing import Any, Final
 
 from garage_lite.core.block.pacing import TokenBucket
@@ -295,6 +295,15 @@ class Mesh:
             )
             return
         await self.connector.connect(peer)
+
+    async def ban_all_peers(self) -> None:
+        """Ban every known node in one step, so that none of them hears of another's ban."""
+        known = {*self.book.nodes, *self.connected(), *self.book.layout_nodes()}
+        await self.admission.remove(*sorted(known - {self.key.node}))
+
+    def accept_bans_if(self, follows_same_layout: Callable[[NodeId], Awaitable[bool]]) -> None:
+        """Set the test for a peer that reports the ban of a node with a role."""
+        self._gossip.follows_same_layout = follows_same_layout
 
     async def invite(self, seconds: int) -> Invitation:
         """Create an invitation for one new node. Raises InvalidArgument."""

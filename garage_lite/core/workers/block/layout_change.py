@@ -152,6 +152,12 @@ class BlockMoveWorker:
             progress=f"{format_count(left, 'partition')} left" if left else None, freeform=(line,)
         )
 
+    async def walk_others_partitions(self) -> None:
+        """Look again for blocks in all partitions that this node does not own."""
+        self._files_of = (1 << PARTITIONS) - 1
+        await self._save()
+        self._wake.set()
+
     def has_unchecked_partitions(self) -> bool:
         """Return whether blocks of a gained partition may be missing without being queued.
 

@@ -132,13 +132,13 @@ class ReclaimWorker:
             state = await store.state_for_deletion(block)
             if store.entry(block) != seen or not may_delete_early(state):
                 return False
-            await store.files.delete(block)
+            is_deleted = await store.delete_unless_set_aside(block)
             try:
                 await store.write(store.dequeue_rows(block, due_us), guard)
             except ResyncEntryChanged:
                 # A reference arrived during the deletion, so resync must fetch the block.
                 await store.queue_resync(block)
-        return state.present
+        return is_deleted and state.present
 
     async def wait(self) -> None:
         """Rest for longer after a pass over a long queue of blocks that must stay."""

@@ -556,7 +556,7 @@ class ResyncQueue:
         """Delete the file if the decision says so, and replace the entry. The caller holds the
         block's lock."""
         if decision.action is ResyncAction.DELETE:
-            await self.store.files.delete(block)
+            await self.store.delete_unless_set_aside(block)
         await self._replace(block, due_us, entry, decision.entry)
 
     async def _drop_stale_row(

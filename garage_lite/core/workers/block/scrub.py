@@ -390,7 +390,7 @@ class ScrubWorker:
                 return
             is_free = facts.complete and not (facts.present or facts.leased)
             if checked is FileCheckResult.QUARANTINED and is_free:
-                await self._store.files.delete(block)
+                await self._store.delete_unless_set_aside(block)
             else:
                 await self._store.queue_resync(block)
 

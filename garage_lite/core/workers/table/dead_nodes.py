@@ -1,7 +1,7 @@
 """Lets a layout change go on without nodes that are down: `layout skip-dead-nodes`.
 
-A node is down if neither this node nor any connected peer has a link to it. Only the trackers of
-such nodes are raised.
+A node is down if neither this node nor any connected peer has a link to it, or if it follows
+another layout. Only the trackers of such nodes are raised.
 
 Skipping a node acknowledges the new version on its behalf, which loses nothing. Giving up its data
 also marks it as synced, which moves reads to the new version. That must wait until the running
@@ -38,6 +38,7 @@ from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.quorum import Consistency
 from garage_lite.core.tasks import gather_or_cancel, wait_for_event
+from garage_lite.core.wire.features import Feature
 from garage_lite.core.wire.send_queue import URGENT
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
@@ -56,7 +57,7 @@ may have skipped it before the update."""
 POLL_SECONDS: Final = 2.0
 SETTLE_INTERVAL_US: Final = 30_000_000
 _PARTITIONS_AT_ONCE: Final = 16
-_ROW: Final = "nodes to give up"
+STATE_NAME: Final = "nodes to give up"
 TAG: Final = 1
 
 
@@ -88,7 +89,7 @@ class DeadNodeWorker:
         self._recovering = sync.recovering
         self._clock = sync.clock
         self._state = state
-        stored = state.get(_ROW)
+        stored = state.get(STATE_NAME)
         self._request = _Request() if stored is None else _Request.decode(stored)
         self._changing = asyncio.Lock()
         self._linked_to_peers: set[NodeId] = set()
@@ -147,7 +148,7 @@ class DeadNodeWorker:
         acknowledged = self._layout.lookup.ack_floor >= request.number
         if request.nodes and acknowledged and now_us >= self._settle_us:
             for node in self._layout.history.unsynced(request.number):
-                if self._cluster.is_up(node):
+                if node not in self._unconnected():
                     await self._settle_proposals_of(node, request.nodes)
             self._settle_us = now_us + SETTLE_INTERVAL_US
         return IDLE
@@ -167,10 +168,11 @@ class DeadNodeWorker:
     # --- which nodes are down
 
     def _down(self) -> set[NodeId]:
-        return self._unconnected() - self._linked_to_peers
+        return self._unconnected() - self._linked_to_peers.difference(self._layout.forked_peers)
 
     def _unconnected(self) -> set[NodeId]:
-        return {node for node in self._layout.lookup.nodes if not self._cluster.is_up(node)}
+        nodes, forked = self._layout.lookup.nodes, self._layout.forked_peers
+        return {node for node in nodes if node in forked or not self._cluster.is_up(node)}
 
     async def _watch(self) -> set[NodeId]:
         """Return the nodes that are down now, once each has been so for WATCH_SECONDS."""
@@ -226,7 +228,8 @@ class DeadNodeWorker:
             await self._layout.skip_dead(number, nodes - gone, allow_missing_data=bool(outdated))
 
     def _timeout(self, node: NodeId) -> float:
-        return HANDOVER_SECONDS if self._layout.records_handovers(node) else OLDER_HANDOVER_SECONDS
+        records_handovers = self._layout.level_of(node) >= Feature.HANDOVER_RECORD.level
+        return HANDOVER_SECONDS if records_handovers else OLDER_HANDOVER_SECONDS
 
     # --- giving up data
 
@@ -250,7 +253,7 @@ class DeadNodeWorker:
 
     async def _store(self, request: _Request) -> None:
         if request != self._request:
-            await self._state.set(_ROW, request.encode() if request.nodes else None)
+            await self._state.set(STATE_NAME, request.encode() if request.nodes else None)
             self._request = request
 
 

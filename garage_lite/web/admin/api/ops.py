@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         imports,
         keys,
         layout,
+        membership,
         mirrors,
         node,
         notifications,
@@ -270,6 +271,16 @@ GetClusterHealth: Operation[None, health.GetClusterHealthResponse]
 """Get the health of the cluster"""
 RemoveLostNodes: Operation[health.RemoveLostNodesRequest, None]
 """Remove all offline nodes, and finish the layout change without them"""
+GetNodeMembership: Operation[None, membership.GetNodeMembershipResponse]
+"""Garage Lite: get this node's place in its cluster, and what its owner can choose"""
+PreviewGoingOnAlone: Operation[None, membership.PreviewGoingOnAloneResponse]
+"""Garage Lite: say which files this node has without the others"""
+GoOnAlone: Operation[None, None]
+"""Garage Lite: make this removed node a cluster of its own"""
+JoinClusterAgain: Operation[membership.JoinClusterAgainRequest, None]
+"""Garage Lite: make this node join its cluster again, and set its own rows aside"""
+DeleteSetAsideRows: Operation[membership.DeleteSetAsideRowsRequest, None]
+"""Garage Lite: delete rows that this node has set aside, and the blocks that only they need"""
 ConnectClusterNodes: Operation[list[str], cluster.ConnectClusterNodesResponse]
 """Connect to nodes, each given as `<id>@<host>:<port>`"""
 InviteClusterNode: Operation[cluster.InviteClusterNodeRequest, cluster.InviteClusterNodeResponse]

@@ -22,6 +22,7 @@ know how a request arrived.
     full_quotas       the condition of a quota that has refused an upload
     losses            listing and accepting losses
     lost_nodes        going on without the nodes that are offline
+    membership        a removed node's state, and its owner's choices
     recovery_kits     creation and status of recovery kits
     cluster_keys      status, rotation and import of the cluster keys
     buckets           buckets, aliases and permissions

@@ -80,7 +80,7 @@ def health(context: AdminContext) -> Health:
             sum(node in eligible for node in replicas.nodes) >= replicas.needed for replicas in sets
         )
         complete += all(node in eligible for replicas in sets for node in replicas.nodes)
-    storage_up = sum(node in up for node in storage)
+    storage_up = len(group_up(context).intersection(storage))
     status = "degraded" if quorum == PARTITIONS else "unavailable"
     if complete == PARTITIONS and storage_up == len(storage):
         status = "healthy"
@@ -95,13 +95,20 @@ def quorum_nodes(context: AdminContext) -> set[NodeId]:
     A recovering node does not count, because it accepts writes but serves no reads.
     """
     outdated = outdated_nodes(context).intersection(context.layout.lookup.nodes)
-    return {node for node in context.up - outdated if not _is_recovering(context, node)}
+    return {node for node in group_up(context) - outdated if not _is_recovering(context, node)}
+
+
+def group_up(context: AdminContext) -> set[NodeId]:
+    """Return the nodes that are up, without those that serve in another group."""
+    return set(context.up).difference(context.layout.forked_peers)
 
 
 def outdated_nodes(context: AdminContext) -> set[NodeId]:
     """Return the running nodes that were removed without their handover."""
     layout = context.layout
-    return {layout.node} if layout.handover.is_outdated else layout.outdated_peers & context.up
+    if layout.handover.is_outdated and layout.is_removed:
+        return {layout.node}
+    return layout.outdated_peers & context.up
 
 
 def reported_status(context: AdminContext, node: NodeId) -> dict[str, Any]:

@@ -30,6 +30,7 @@ from garage_lite.core.store.keyring.service import KeyStatus
 from garage_lite.core.wire.clock_skew import nearest_median
 from garage_lite.core.workers.block.presence import MissingBlocks, missing_blocks
 from garage_lite.web.admin.handlers.cluster import (
+    group_up,
     is_catching_up,
     is_out_of_space,
     outdated_nodes,
@@ -122,7 +123,10 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         outdated_nodes={
             node.hex(): display_name(context, node) for node in outdated_nodes(context)
         },
-        is_banned=context.layout.is_banned,
+        is_banned=context.layout.is_banned and context.layout.is_removed,
+        other_group={
+            node.hex(): display_name(context, node) for node in context.membership.other_group()
+        },
         layout_version=context.layout.history.current.number,
         down_after_seconds=_offline_alert_seconds(context),
         context=context,
@@ -205,7 +209,8 @@ def display_name(context: AdminContext, node: NodeId) -> str:
     It is "" if the node has not reported a hostname yet.
     """
     history = context.layout.history
-    active = (*(history.retired if node in context.layout.outdated_peers else ()), *history.active)
+    is_former = node in context.layout.outdated_peers or node in context.membership.other_group()
+    active = (*(history.retired if is_former else ()), *history.active)
     roles = {each: role for version in active for each, role in version.roles.items()}
     for tag in roles[node].tags if node in roles else ():
         if ":" not in tag and sum(tag in role.tags for role in roles.values()) == 1:
@@ -239,7 +244,7 @@ async def disk_statuses(context: AdminContext) -> list[DiskStatus]:
 
 def situation(context: AdminContext, found: Safety) -> Situation:
     history = context.layout.history
-    current, up = history.current, context.up
+    current, up = history.current, group_up(context)
     roles = tuple(
         NodeRoleStatus(
             node.hex(), display_name(context, node), role.zone, role.capacity, role.tags, node in up
@@ -259,6 +264,8 @@ def situation(context: AdminContext, found: Safety) -> Situation:
         [node for node, why in obstacles.items() if why is Obstacle.DATA],
         context.layout.grows,
         [node.hex() for node in cut_off_nodes(context)],
+        sorted(node.hex() for node in context.membership.other_group()),
+        context.facts.node.hex(),
     )
 
 

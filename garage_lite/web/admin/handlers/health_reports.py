@@ -154,7 +154,7 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
     opened, seen = _open_events(context), await observe(context)
     found = conditions(seen, opened, to_show=True)
     is_out = seen.is_banned or seen.me in seen.outdated_nodes
-    members = {seen.me} if is_out else {node.id for node in seen.nodes}
+    members = {seen.me} if is_out else {node.id for node in seen.nodes} - seen.other_group.keys()
 
     async def own_report() -> LocalGetNodeHealthResponse:
         return _report(context, seen, found)

@@ -1,7 +1,8 @@
 """Goes on without the nodes that are offline: says what that would lose, and does it in one step.
 
 All offline nodes are treated together, because a layout change can't end while one of them keeps
-its role. A removal that was interrupted can be requested again.
+its role. A node that serves in another group counts as offline. A removal that was interrupted
+can be requested again.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lost_nodes import Verdict, verdict
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.text.coded import coded
-from garage_lite.web.admin.handlers.cluster import is_catching_up, quorum_nodes
+from garage_lite.web.admin.handlers.cluster import group_up, is_catching_up, quorum_nodes
 from garage_lite.web.admin.handlers.health_probes import cut_off_nodes, display_name
 from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster_state
 from garage_lite.web.admin.handlers.layout import node_id
@@ -40,11 +41,11 @@ class _Assessment(NamedTuple):
 
 
 def _offline(context: AdminContext) -> set[NodeId]:
-    return set(context.layout.history.nodes()) - context.up
+    return set(context.layout.history.nodes()) - group_up(context)
 
 
 def _spares(context: AdminContext) -> set[NodeId]:
-    return set(context.up) - set(context.layout.history.nodes()) - context.layout.outdated_peers
+    return group_up(context) - set(context.layout.history.nodes()) - context.layout.outdated_peers
 
 
 async def _assess(context: AdminContext) -> _Assessment:

@@ -66,6 +66,7 @@ async def invite_node(
     context: AdminContext, request: InviteClusterNodeRequest
 ) -> InviteClusterNodeResponse:
     """Create an invitation for one new node."""
+    context.layout.refuse_if_removed()
     seconds = request.get("expiresInSecs")
     made = await context.require_mesh().invite(INVITATION_SECONDS if seconds is None else seconds)
     invitation = made.with_names(cluster_name(context), context.facts.hostname)

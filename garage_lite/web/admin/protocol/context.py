@@ -34,6 +34,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.settings import SharedSettings
 from garage_lite.core.workers.bucket_jobs import BucketJobs
 from garage_lite.core.workers.key_uses import KeyUses
+from garage_lite.core.workers.membership.service import NodeMembership
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
@@ -250,6 +251,7 @@ class AdminContext:
     """Returns the space on the metadata file system. It may block."""
     workers: Workers
     """The background workers, with their queues and variables."""
+    membership: NodeMembership
     bucket_jobs: Lazy[BucketJobs]
     cluster: Cluster
     access: TokenAuthorizer

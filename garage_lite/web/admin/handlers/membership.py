@@ -1,0 +1,186 @@
+"""Operations on the membership of the node that receives them. They work without a quorum.
+
+The states and the choices are in core/layout/membership.py.
+"""
+
+from __future__ import annotations
+
+import logging
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final
+
+from garage_lite.core.errors import NodeError
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
+from garage_lite.core.layout.membership import Membership, choices
+from garage_lite.core.net.rpc.session import JSON_API
+from garage_lite.core.net.rpc.transport import Unreachable
+from garage_lite.core.store.notifications import bucket_name
+from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.address import Peer
+from garage_lite.core.wire.pairing.invitation import Invitation, decode
+from garage_lite.web.admin.api import ops
+from garage_lite.web.admin.handlers.health_probes import display_name
+from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import format_date
+from garage_lite.web.admin.protocol.operation import Body, changes, reads
+
+if TYPE_CHECKING:
+    from garage_lite.web.admin.api.membership import (
+        DeleteSetAsideRowsRequest,
+        GetNodeMembershipResponse,
+        JoinClusterAgainRequest,
+        PreviewGoingOnAloneResponse,
+    )
+
+log = logging.getLogger(__name__)
+
+COUNT_SECONDS: Final = 3.0
+PEER_SECONDS: Final = 3.0
+
+ROWS_SET_ASIDE: Final = ConditionKind("rows_set_aside", "review_set_aside", "nodes/membership")
+
+
+@finds(ROWS_SET_ASIDE)
+def _set_aside(context: AdminContext, is_reported: bool) -> Details:
+    rows = context.membership.set_aside
+    for name in rows.names:
+        yield {"subject": name, "path": rows.path(name)}
+
+
+@reads(ops.GetNodeMembership, refresh=False)
+async def get_membership(context: AdminContext, request: None) -> GetNodeMembershipResponse:
+    membership = context.membership
+    state, rows = membership.state, membership.set_aside
+    return {
+        "state": state.value,
+        "choices": [choice.value for choice in choices(state)],
+        "otherGroup": [
+            {"id": node.hex(), "name": display_name(context, node) or node.hex()[:8]}
+            for node in sorted(membership.other_group())
+        ],
+        "hasRole": membership.history_with_role() is not None,
+        "isJoining": membership.is_joining,
+        "error": membership.failure,
+        "setAside": [
+            {"name": name, "path": rows.path(name), "date": _date_of(name)} for name in rows.names
+        ],
+    }
+
+
+def _date_of(name: str) -> str | None:
+    try:
+        made = datetime.strptime(name, "%Y-%m-%dT%H-%M-%S.%fZ").replace(tzinfo=UTC)
+    except ValueError:
+        return None
+    return format_date(int(made.timestamp() * 1000))
+
+
+@reads(ops.PreviewGoingOnAlone, refresh=False)
+async def preview_going_on_alone(
+    context: AdminContext, request: None
+) -> PreviewGoingOnAloneResponse:
+    from garage_lite.core.workers.membership.own_files import count_own_files
+
+    workers, buckets = context.workers, list(context.catalog.buckets())
+    found = await count_own_files(context.blocks, context.layout, buckets, COUNT_SECONDS)
+    # A replica queues each block that it lacks, so the files that were not checked are complete.
+    has_all = workers.copy_check.stores_all() and not (workers.resync.length or found.lacking)
+    as_of_ms = max(workers.copy_check.complete_ms, found.newest_ms)
+    return {
+        "asOf": format_date(as_of_ms) if as_of_ms else None,
+        "files": max(found.listed, found.checked),
+        "filesChecked": max(found.listed, found.checked) if has_all else found.checked,
+        "filesLacking": found.lacking,
+        "bucketsLacking": sorted(map(bucket_name, found.buckets_elsewhere)),
+        "clusterFiles": await _files_of_the_others(context),
+    }
+
+
+async def _files_of_the_others(context: AdminContext) -> int | None:
+    """Ask one node of the other group, or of the cluster that a retired node has left."""
+    others = context.membership.other_group() or set(context.layout.history.current.roles)
+    peer = min(others.intersection(context.cluster.peers.connected()), default=None)
+    if peer is None:
+        return None
+    try:
+        call = [ops.GetClusterStatistics.name, {}]
+        reply = await context.cluster.call(peer, JSON_API, call, timeout=PEER_SECONDS)
+    except NodeError as error:
+        log.debug("node %s did not count its files: %s", peer.hex()[:16], error)
+        return None
+    match reply.payload:
+        case {"totalObjectCount": int(count)}:
+            return count
+    return None
+
+
+@changes(ops.GoOnAlone, body=Body.NONE, password=True, refresh=False)
+async def go_on_alone(context: AdminContext, request: None) -> None:
+    await context.membership.go_on_alone()
+
+
+@changes(ops.JoinClusterAgain, password=True, refresh=False)
+async def join_again(context: AdminContext, request: JoinClusterAgainRequest) -> None:
+    membership = context.membership
+    membership.check_can_join()
+    if text := (request.get("invitation") or "").strip():
+        await _join_by_invitation(context, decode(text))
+    elif (history := membership.history_with_role()) is not None:
+        await membership.join(history)
+    else:
+        text = (
+            "Nothing was done: no connected cluster has a role for this node. Ask the owner of one"
+            " of its nodes for an invitation."
+        )
+        raise bad_request(coded("membership.needs_invitation", text))
+
+
+async def _join_by_invitation(context: AdminContext, invitation: Invitation) -> None:
+    from garage_lite.core.net.mesh.join_client import redeem_invitation
+
+    mesh = context.require_mesh()
+    inviter = await _check_inviter(context, invitation)
+    await redeem_invitation(invitation, mesh.key, context.storage.entropy)
+    before = mesh.admission.members
+    # An older release would obey this node's bans as soon as the two connect.
+    await mesh.admission.forget_bans(before.banned())
+    try:
+        await mesh.connect_to(inviter)
+        history = await context.membership.history_of(inviter.node)
+        await context.membership.join(history)
+    except Exception:
+        await mesh.admission.merge(before)
+        raise
+
+
+async def _check_inviter(context: AdminContext, invitation: Invitation) -> Peer:
+    """Return the inviting node, if it is in another group of this node's former cluster.
+
+    This does not use the invitation up. Raises AdminError, or JoinFailed.
+    """
+    from garage_lite.core.net.mesh.join_client import preview_cluster
+
+    mesh = context.require_mesh()
+    is_in_group = context.membership.state is Membership.SPLIT
+    if invitation.inviter == mesh.key.node or (
+        is_in_group and invitation.inviter in context.layout.compared_peers
+    ):
+        text = "Nothing was done: this invitation is from this node's own group."
+        raise bad_request(coded("membership.own_invitation", text))
+    preview = await preview_cluster(invitation, mesh.key, context.clock, context.storage.entropy)
+    inviter = Peer(invitation.inviter, preview.address)
+    try:
+        await mesh.connector.reach(inviter)
+    except Unreachable as error:  # It has just answered to the invitation's secret.
+        text = (
+            "Nothing was done: this invitation is from a cluster with another secret. To join that"
+            " one, set this node up again."
+        )
+        raise bad_request(coded("membership.other_cluster", text)) from error
+    return inviter
+
+
+@changes(ops.DeleteSetAsideRows, password=True, refresh=False)
+async def delete_set_aside(context: AdminContext, request: DeleteSetAsideRowsRequest) -> None:
+    await context.membership.delete_set_aside(request["name"])
