@@ -59,6 +59,7 @@ from garage_lite.systemd import SystemdNotifier
 from garage_lite.web.admin.handlers import network
 from garage_lite.web.admin.handlers.accounts import CONSOLE_URL
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
+from garage_lite.web.admin.handlers.former_nodes import share_settled_nodes
 from garage_lite.web.admin.handlers.health_probes import with_node_names
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.operations import bound_operations
@@ -403,7 +404,7 @@ async def _publishing_status(mesh: Mesh, admin: AdminContext) -> AsyncIterator[S
     mesh.publish_zones(
         lambda: sorted({role.zone for role in admin.layout.history.current.roles.values()})
     )
-    async with in_background(refresh()):
+    async with in_background(refresh()), in_background(share_settled_nodes(mesh, admin)):
         yield lambda: node_status
 
 

@@ -147,7 +147,7 @@ def _description(problem: ClusterTrouble) -> list[str]:
         lines.append(printable(translate(LANGUAGE, "offline.long", **problem["detail"])))
         lines.append(translate(LANGUAGE, "offline.long_remedy"))
     if "objects" in problem["detail"]:
-        lines.append(translate(LANGUAGE, text_key(problem["kind"], "safe")))
+        lines.append(translate(LANGUAGE, text_key(problem.get("topic", problem["kind"]), "safe")))
         lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])
     return lines
 

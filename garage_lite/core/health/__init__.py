@@ -3,6 +3,7 @@ It does no I/O.
 
     kinds         how a kind of condition is declared
     conditions    the kinds of the node and the cluster, and the rules that find them
+    absent_holders  missing blocks that a former storage node may have
     disks         the state machine of one disk
     smart         what a SMART report means, and when a drive is read
     events        records the start and end of each condition once

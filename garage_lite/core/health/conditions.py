@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from garage_lite.core.health import absent_holders
 from garage_lite.core.health.disks import (
     TAKES_WRITES,
     UNAVAILABLE,
@@ -135,6 +136,8 @@ class Observations:
     """Total found over the lifetime of this node."""
     missing_blocks: int = 0
     """Blocks that this node needs and cannot fetch from any node."""
+    holders_off: Mapping[str, str] = field(default_factory=dict)
+    """The names, by id, of the former storage nodes that are down and may have those blocks."""
     repair: RepairStatus = field(default_factory=RepairStatus)
     is_fetching: bool = False
     """Whether this node lacks blocks that it has yet to get from other nodes."""
@@ -247,7 +250,8 @@ def _local_conditions(
     yield from _voltage_conditions(observed, open_keys)
     if observed.damaged_blocks:
         yield observed.own(BLOCKS_DAMAGED, count=observed.damaged_blocks)
-    missing = observed.own(BLOCKS_MISSING, count=observed.missing_blocks)
+    holders = absent_holders.detail_of(observed.holders_off)
+    missing = observed.own(BLOCKS_MISSING, count=observed.missing_blocks, **holders)
     # A node that is down may have the blocks, so report only that node while it is down.
     all_up = all(seen.is_up or seen.is_removed for seen in observed.nodes)
     repair, is_open = observed.repair, missing.key in open_keys
@@ -466,7 +470,7 @@ _AWAIT_REPAIR: Final = RemedyAction("await_repair")
 
 def _missing_topic(detail: Detail) -> str | None:
     if "total" not in detail:
-        return None
+        return absent_holders.topic_of(detail)
     return "blocks_restoring_waits" if "reason" in detail else "blocks_restoring"
 
 
@@ -484,6 +488,9 @@ def _loss_remedy(loss: HealthCondition, situation: Situation) -> Iterator[Remedy
             yield RemedyAction("disk_for_repair", page="settings/disks")
         else:
             yield RemedyAction("help_repair", page="settings") if reason else _AWAIT_REPAIR
+        return
+    if absent_holders.topic_of(loss.detail):
+        yield from absent_holders.remedies(loss)
         return
     kind = next(kind for kind, shown in KIND_OF_LOSS.items() if shown is loss.kind)
     if kind is LossKind.DAMAGED_METADATA:

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import aclosing
 from functools import partial
@@ -319,6 +320,19 @@ async def missing_blocks(queue: ResyncQueue) -> MissingBlocks:
     rows = store.tables.latest()
     refused |= {block for block in missing if rows.get(lost_key(block)) == NOT_IN_BACKUPS}
     return MissingBlocks(max(estimate, len(refused)), min(len(missing - refused), SAMPLE_BLOCKS))
+
+
+async def unfetched_blocks(queue: ResyncQueue) -> int:
+    """Estimate how many missing blocks have failed to arrive at least once, although this node
+    could have stored them. Raises StorageFailed."""
+    failed = list(islice(_failed_blocks(queue), SAMPLE_BLOCKS))
+    if not failed or queue.gate.reason is not None:
+        return 0
+    missing = 0
+    for block in failed:
+        missing += is_missing(queue.store, block)
+        await asyncio.sleep(0)
+    return math.ceil(queue.persistent_errors * missing / len(failed))
 
 
 def awaits_blocks(queue: ResyncQueue) -> bool:

@@ -36,6 +36,10 @@ class ConditionDetail(TypedDict, total=False):
     """Number of blocks that have come back from a backup"""
     total: Count
     """Number of blocks that are being restored from a backup, including those"""
+    holders: str
+    """Names of the former storage nodes that are offline, and may have the missing blocks"""
+    holderNames: dict[str, str]
+    """The same names, by node ID"""
     version: Count | str
     """Layout version, or the software version of an update"""
     loss: str

@@ -23,6 +23,7 @@ know how a request arrived.
     losses            listing and accepting losses
     lost_nodes        going on without the nodes that are offline
     membership        a removed node's state, and its owner's choices
+    former_nodes      the nodes that were switched off before they had handed over their blocks
     recovery_kits     creation and status of recovery kits
     cluster_keys      status, rotation and import of the cluster keys
     buckets           buckets, aliases and permissions

@@ -38,6 +38,7 @@ from garage_lite.web.admin.handlers.cluster import (
     reported_status,
 )
 from garage_lite.web.admin.handlers.durability import links_of
+from garage_lite.web.admin.handlers.former_nodes import NONE_AWAITED, awaited_blocks, former_name
 from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 
 log = logging.getLogger(__name__)
@@ -84,6 +85,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
     disks = await disk_statuses(context)
     tracker, stored = context.workers.losses.tracker, await _stored_state(context, reads_metadata)
     keys, losses, missing, is_checking, is_disk_full = stored
+    awaited = await context.briefly(awaited_blocks, NONE_AWAITED) if any(missing) else NONE_AWAITED
     # The median includes this node's own clock: of three clocks, the one that differs from the
     # other two is wrong.
     skews = context.mesh.skews_us() if context.mesh is not None else []
@@ -111,7 +113,8 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
         clock_holds_writes=not context.cluster.clock_is_sane(),
         seconds_since_undervoltage=voltage.seconds_since_low() if voltage else None,
         damaged_blocks=context.workers.scrub.state.corruptions,
-        missing_blocks=missing.failed,
+        missing_blocks=max(missing.failed, awaited.blocks),
+        holders_off={node.hex(): former_name(context, node) for node in awaited.holders},
         repair=repair,
         is_fetching=any(missing),
         is_checking=is_checking or (repair.is_pending and not repair),

@@ -19,6 +19,7 @@ from garage_lite.core.layout.lost_nodes import Verdict, verdict
 from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.cluster import group_up, is_catching_up, quorum_nodes
+from garage_lite.web.admin.handlers.former_nodes import settle
 from garage_lite.web.admin.handlers.health_probes import cut_off_nodes, display_name
 from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster_state
 from garage_lite.web.admin.handlers.layout import node_id
@@ -140,6 +141,7 @@ async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None
     if found.verdict is Verdict.SAFE and context.mesh is not None:
         for node in sorted(lost - context.up):
             await context.mesh.admission.remove(node)
+    await settle(context, gone=lost)
 
 
 async def _change_roles(context: AdminContext, lost: set[NodeId], spare: NodeId | None) -> None:

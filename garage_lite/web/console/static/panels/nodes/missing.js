@@ -86,13 +86,14 @@ export function MissingBlocks({ node }) {
   const [purging, setPurging] = useState(null);
   const known = useRef({});
   const result = useQuery(async () => {
-    const [{ nodes }, blocks] = await Promise.all([read("GetClusterStatus"), failedBlocks(node)]);
+    const [{ nodes }, blocks, { troubles }] = await Promise.all([read("GetClusterStatus"), failedBlocks(node), read("ListClusterTroubles")]);
+    const holders = troubles.find((each) => each.node === node && each.detail.holders)?.detail.holders;
     const shown = blocks.slice(0, BLOCKS_MAX);
     if (known.current.id !== shown.join()) {
       const [groups, all] = await Promise.all([groupsOf(node, shown), readAll("ListBuckets")]);
       known.current = { id: shown.join(), groups, buckets: new Map(all.map((bucket) => [bucket.id, bucket])) };
     }
-    return { ...known.current, nodes, isPartial: blocks.length > BLOCKS_MAX };
+    return { ...known.current, nodes, holders, isPartial: blocks.length > BLOCKS_MAX };
   }, [node], POLL_SECONDS);
   const reload = () => {
     known.current = {};
@@ -102,7 +103,7 @@ export function MissingBlocks({ node }) {
   const toggle = (id) => setChosen((now) => now.includes(id) ? now.filter((other) => other !== id) : [...now, id]);
   return html`
     <header class="stack"><a href=${to("nodes")}>${t("shell.nodes")}</a><${Title}>${t("rescue.missing")}<//></header>
-    <div class="stack narrow"><${QueryResult} result=${result}>${({ nodes, groups, buckets, isPartial }) => {
+    <div class="stack narrow"><${QueryResult} result=${result}>${({ nodes, holders, groups, buckets, isPartial }) => {
       const name = nodeName(nodes.find(({ id }) => id === node) ?? { id: node });
       const isOffline = nodes.some(({ isUp, role, draining }) => !isUp && (role || draining));
       const selected = groups.filter(({ id }) => chosen.includes(id));
@@ -112,9 +113,10 @@ export function MissingBlocks({ node }) {
           <input type="checkbox" checked=${chosen.includes(id)} onChange=${() => toggle(id)} /><${Names} users=${users} buckets=${buckets} /></label>`)}</section>
         ${isPartial && html`<p class="soft">${t("rescue.missing_partial", { n: BLOCKS_MAX })}</p>`}
         ${isOffline && html`<${Notice} kind="warn">${t("rescue.purge_offline")}<//>`}
+        ${holders && html`<${Notice} kind="warn">${t("rescue.purge_old_node", { holders })}<//>`}
         <div class="row"><${AsyncButton} class="button primary" run=${retry}>${t("rescue.retry")}<//>
           <button class="button" onClick=${() => setChosen(groups.map(({ id }) => id))}>${t("rescue.select_all")}</button>
-          <button class="button danger" disabled=${isOffline || !selected.length} onClick=${() => setPurging({ groups: selected, buckets })}>${t("rescue.purge")}</button></div>`;
+          <button class="button danger" disabled=${isOffline || Boolean(holders) || !selected.length} onClick=${() => setPurging({ groups: selected, buckets })}>${t("rescue.purge")}</button></div>`;
     }}<//></div>
     ${purging && html`<${PurgeDialog} node=${node} ...${purging} close=${() => setPurging(null)} reload=${reload} />`}`;
 }
