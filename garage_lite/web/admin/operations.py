@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.core.errors import GarageLiteError, Unavailable
+from garage_lite.core.errors import GarageLiteError, QuorumNotReached, Unavailable
 from garage_lite.web.admin.api import Call, Response
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -109,6 +109,9 @@ async def _run(
         return await wanted.run(context, *arguments)
     except GarageLiteError as error:
         converted = as_admin_error(error)
+        if isinstance(error, QuorumNotReached) and context.layout.is_removed:
+            # The other nodes only seem to be offline, and switching them on would not help.
+            converted = as_admin_error(context.layout.removal())
         if converted.status >= 500:
             log.error("%s failed: %s", wanted.name, converted.message)
         raise converted from error

@@ -253,9 +253,10 @@ class ClusterLayout:
 
     def refuse_if_removed(self) -> None:
         if self.is_removed:
-            raise self._removal()
+            raise self.removal()
 
-    def _removal(self) -> NodeOutdated:
+    def removal(self) -> NodeOutdated:
+        """Return the error with which a removed node refuses requests."""
         text = (
             "Node {node} was removed from the cluster, and serves no requests."
             " `garage-lite troubles` says what its owner can do."

@@ -65,10 +65,12 @@ class ErrorDescription(TypedDict):
     values: NotRequired[dict[str, object]]
     """The values in the message, by name"""
     cause: NotRequired[
-        Annotated[str, Schema(enum=["nodes_offline", "account_quota", "storage_limit"])]
+        Annotated[
+            str, Schema(enum=["nodes_offline", "node_removed", "account_quota", "storage_limit"])
+        ]
     ]
-    """Garage Lite: present if too few nodes are online, or a storage limit or an account's quota is
-    reached"""
+    """Garage Lite: present if too few nodes are online, this node was removed, or a storage limit
+    or an account's quota is reached"""
 
 
 class ErrorResponse(ErrorDescription):

@@ -114,6 +114,8 @@ def bad_request(message: str) -> AdminError:
 
 def cause_of(error: core.GarageLiteError) -> str | None:
     """Name a cause that the console explains in its own words, without node ids and commands."""
+    if isinstance(error, core.NodeOutdated):
+        return "node_removed"
     if isinstance(error, core.QuorumNotReached) and error.has_offline_nodes:
         return "nodes_offline"
     if isinstance(error, core.AccountQuotaExceeded):
