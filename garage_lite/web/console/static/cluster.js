@@ -15,6 +15,13 @@ export function nodeName({ role, formerTags, hostname, id, isUp }) {
 /** Return whether a node is offline and the cluster still counts on it. */
 export const isMissed = ({ isUp, role, layoutWaitsFor }) => !isUp && Boolean(role || (layoutWaitsFor && layoutWaitsFor !== "givingUp"));
 
+/** Return the values `n` and `names` of a text about nodes that the Admin API has named. */
+export const named = (nodes) => ({ n: nodes.length, names: nodes.map(({ name }) => name).join(", ") });
+
+/** Mark the nodes that serve in the other group of a split cluster. They are connected, but of no use here. */
+export const withGroups = (nodes, { otherGroup }) =>
+  nodes.map((node) => (otherGroup.some(({ id }) => id === node.id) ? { ...node, isUp: false, inOtherGroup: true } : node));
+
 const UNDECOMPOSED = { "\u00f8": "o", "\u0142": "l", "\u0111": "d", "\u0127": "h" };
 const tidy = (zone) => zone.trim().replace(/\s+/g, " ");
 
@@ -48,13 +55,24 @@ export function durabilityText(durability, pending = false) {
 /** Return whether a response of ListClusterTroubles shows that copies may be lacking. */
 export const lacksCopies = ({ safety, notices }) => safety.leastCopies < safety.copies || notices.length > 0;
 
-/** Return whether this node was removed from its cluster. It then reports no partitions. */
-export const isRemoved = (health, { troubles }) => !health.partitions && troubles.some(({ kind }) => ["node_outdated", "node_banned"].includes(kind));
+/** Return whether this node was removed and serves nothing, given a response of GetNodeMembership. */
+export const isRemoved = ({ state }) => ["outdated", "banned"].includes(state);
+
+/** Return whether this node waits for its owner's choice, or for the role that follows it. */
+export const isUnsettled = (membership) => membership.isJoining || isRemoved(membership) || ["retired", "split"].includes(membership.state);
+
+/** Describe a response of GetNodeMembership as {kind, title, text}. */
+export function membershipSummary(membership) {
+  const { state, isJoining, otherGroup } = membership;
+  if (isJoining) return { kind: "warn", title: t("membership.joining"), text: t("membership.joining_text") };
+  if (isRemoved(membership)) return { kind: "bad", title: t("health.removed"), text: t("health.removed_text") };
+  const kind = ["member", "alone"].includes(state) ? "good" : "warn";
+  return { kind, title: t(`membership.${state}`), text: t(`membership.${state}_text`, named(otherGroup)) };
+}
 
 /** Return the overview's headline as {kind, title, text}, given a response of ListClusterTroubles. */
 export function healthSummary(health, current, nodes) {
   const { safety, troubles, notices, zoneWarnings, durability } = current;
-  if (isRemoved(health, current)) return { kind: "bad", title: t("health.removed"), text: t("health.removed_text") };
   if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
   const kinds = notices.map(({ kind }) => kind);
   const isDegraded = nodes.some(isMissed);

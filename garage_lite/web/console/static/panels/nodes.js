@@ -1,6 +1,6 @@
 // The nodes panel: each node's state and role, and the effects of staged layout changes.
 import { change, read, useQuery } from "../api.js";
-import { durabilityText, isMissed, lacksCopies, nodeName } from "../cluster.js";
+import { durabilityText, isMissed, isRemoved, lacksCopies, nodeName, withGroups } from "../cluster.js";
 import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { positionOf, WorldMap } from "../parts/map.js";
@@ -15,6 +15,7 @@ import { NewAddress } from "./nodes/address.js";
 import { Gone } from "./nodes/gone.js";
 import { Invitations } from "./nodes/invitations.js";
 import { Limit } from "./nodes/limit.js";
+import { Membership, MembershipNotice } from "./nodes/membership.js";
 import { MissingBlocks } from "./nodes/missing.js";
 import { RebalanceProgress } from "./nodes/rebalance.js";
 import { Role } from "./nodes/role.js";
@@ -22,14 +23,16 @@ import { Staged } from "./nodes/staged.js";
 import { NodeState } from "./overview.js";
 
 const fetchNodes = async () => {
-  const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout", { details: true }), read("ListClusterTroubles")];
-  const [status, layout, current] = await Promise.all(requests);
+  const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout", { details: true }), read("ListClusterTroubles"), read("GetNodeMembership")];
+  const [status, layout, current, membership] = await Promise.all(requests);
   user.inCluster = layout.roles.length > 1; // for the navigation, after a node was added
   const isUnused = (node) => !node.isUp && !node.role;
-  return { nodes: status.nodes.sort((a, b) => isUnused(a) - isUnused(b)), layout, pending: lacksCopies(current), onlyPaths: current.onlyPaths };
+  const nodes = withGroups(status.nodes, membership).sort((a, b) => isUnused(a) - isUnused(b));
+  return { nodes, layout, membership, pending: lacksCopies(current), onlyPaths: current.onlyPaths };
 };
 
 export const Panel = ({ parts }) => parts[0] === "gone" ? html`<${Gone} />`
+  : parts[0] === "membership" ? html`<${Membership} />`
   : parts[0] === "missing" && parts[1] ? html`<${MissingBlocks} key=${parts[1]} node=${parts[1]} />` : html`<${Title}>${t("shell.nodes")}<//><${Nodes} />`;
 
 export function Nodes() {
@@ -38,12 +41,15 @@ export function Nodes() {
   const [limiting, setLimiting] = useState(null);
   const [dialing, setDialing] = useState(null);
   const [leaving, setLeaving] = useState(null);
+  // A removed node's layout is out of date, and it can neither change that nor invite anyone.
+  if (result.data && isRemoved(result.data.membership)) return html`<${MembershipNotice} membership=${result.data.membership} />`;
   return html`
     <div class="stack"><${Invitations} /></div>
-    <${QueryResult} result=${result}>${({ nodes, layout, pending, onlyPaths }) => {
+    <${QueryResult} result=${result}>${({ nodes, layout, membership, pending, onlyPaths }) => {
       const shown = nodes.filter(({ role }) => role).map((node) => ({ id: node.id, name: nodeName(node), good: node.isUp, place: positionOf(node.role?.tags) }));
       const staged = layout.stagedRoleChanges.length > 0 || layout.stagedParameters;
       return html`
+        <${MembershipNotice} membership=${membership} />
         ${staged && html`<${Staged} nodes=${nodes} layout=${layout} pending=${pending} reload=${result.reload} />`}
         ${nodes.length === 1 && html`<${Notice}>${t("destination.or_cluster")} <a href="/manual/guide/keep-safe" target="_blank">${t("backup.guide")}</a><//>`}
         <${RebalanceProgress} layout=${layout} nodes=${nodes} />
@@ -62,7 +68,7 @@ export function Nodes() {
 function RemoveNodeDialog({ node, ...form }) {
   const submit = () => change("RemoveClusterNode", { id: node.id });
   return html`<${FormDialog} title=${t("nodes.leave_sure", { name: nodeName(node) })} action=${t("remove")} danger submit=${submit} ...${form}>
-    <p>${t("nodes.leave_hint")}</p><//>`;
+    <p>${t(node.inOtherGroup ? "nodes.leave_other_group" : "nodes.leave_hint")}</p><//>`;
 }
 
 function Node({ node, layout, edit, limit, dial, leave }) {
@@ -76,7 +82,7 @@ function Node({ node, layout, edit, limit, dial, leave }) {
         <p class="soft small-text">${t("nodes.disk", { free: bytes(disk.available), total: bytes(disk.total) })}</p></div>`}
       <dl class="facts small-text">
         <dt>${t("nodes.zone")}</dt><dd>${role?.zone ?? "–"}</dd>
-        <dt>${t("nodes.capacity")}</dt><dd>${role ? role.capacity === null ? t("nodes.gateway") : bytes(role.capacity) : node.formerTags ? "–" : t("nodes.no_role")}</dd>
+        <dt>${t("nodes.capacity")}</dt><dd>${role ? role.capacity === null ? t("nodes.gateway") : bytes(role.capacity) : node.formerTags || node.inOtherGroup ? "–" : t("nodes.no_role")}</dd>
         ${node.isUp && html`<dt>${t("limit.name")}</dt><dd>${node.storageLimit ? bytes(node.storageLimit.limit) : t("limit.none")}</dd>`}
         <dt>${t("nodes.address")}</dt><dd class="mono">${node.addr ?? "–"}</dd>
         ${node.roundTripMsec !== undefined && html`<dt>${t("nodes.distance")}</dt><dd>${number(node.roundTripMsec, 1)} ms${node.relayed ? ` (${t("nodes.relayed")})` : ""}</dd>`}
@@ -85,7 +91,7 @@ function Node({ node, layout, edit, limit, dial, leave }) {
       <div class="actions">${role || node.isUp
         ? html`<button class="button small" onClick=${edit}><${Icon} name="settings" />${t(role ? "nodes.change" : "nodes.give_role")}</button>`
         : !node.draining && html`<button class="button small" onClick=${leave}><${Icon} name="trash" />${t("remove")}</button>`}
-        <button class="button small" onClick=${node.isUp ? limit : dial}>${t(node.isUp ? "limit.name" : "rescue.address")}</button>
+        ${!node.inOtherGroup && html`<button class="button small" onClick=${node.isUp ? limit : dial}>${t(node.isUp ? "limit.name" : "rescue.address")}</button>`}
         ${isMissed(node) && html`<a class="button small" href=${to("nodes", "gone")}>${t("offline.gone", { n: 1 })}</a>`}</div>
     </li>`;
 }

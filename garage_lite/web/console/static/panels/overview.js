@@ -1,6 +1,6 @@
 // The overview panel: health, capacity, nodes and activity.
 import { onNode, read, request, useQuery } from "../api.js";
-import { healthSummary, isMissed, isRemoved, nodeName } from "../cluster.js";
+import { healthSummary, isMissed, isRemoved, isUnsettled, membershipSummary, nodeName, withGroups } from "../cluster.js";
 import { Plot } from "../parts/plot.js";
 import { Events, FileSystemWarnings, Health, OnlyPaths, Problems, ZoneWarnings } from "../parts/problems.js";
 import { Card, Notice, ProgressBar, QueryResult, Tag } from "../parts/status.js";
@@ -17,15 +17,17 @@ const HEALTH_SECONDS = 20;
 /** A node that hangs keeps its connections open. Without a timeout, its last headline would stay. */
 async function fetchHealth() {
   const options = { signal: AbortSignal.timeout?.(HEALTH_SECONDS * 1000) };
-  const [health, status, current] = await Promise.all([
+  const [health, status, current, membership] = await Promise.all([
     read("GetClusterHealth", {}, options), read("GetClusterStatus", { details: true }, options), read("ListClusterTroubles", { details: true }, options),
+    read("GetNodeMembership", {}, options),
   ]);
   // The event log remembers the start of a long absence across restarts.
   for (const { node, since } of current.troubles.filter(({ detail }) => detail?.awayDays)) {
     Object.assign(status.nodes.find(({ id }) => id === node) ?? {}, { lastSeenSecsAgo: (Date.now() - new Date(since)) / 1000 });
   }
-  if (isRemoved(health, current)) return { health, nodes: [], current };
-  return { health, nodes: status.nodes.filter((node) => node.isUp || node.role || node.draining), current };
+  // What a removed node knows of the others is out of date.
+  const known = isRemoved(membership) ? [] : withGroups(status.nodes, membership);
+  return { health, nodes: known.filter((node) => node.isUp || node.role || node.draining || node.inOtherGroup), current, membership };
 }
 
 async function fetchActivity() {
@@ -60,16 +62,22 @@ export function Panel() {
   const failsReads = statistics.data === null;
   const part = (query, show) => (!result.error || query.data) && html`
     <${QueryResult} result=${result.error ? { data: query.data } : query}>${show}<//>`;
+  const headline = ({ health, nodes, current, membership }) => {
+    if (result.error) return { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") };
+    if (isUnsettled(membership)) return membershipSummary(membership);
+    return healthSummary({ ...health, failsReads, hasBackup: backups.error ? false : hasBackup(backups.data, places) }, current, nodes);
+  };
   return html`
     <${Title}>${t("shell.overview")}<//>
-    <${QueryResult} result=${result}>${({ health, nodes, current }) => html`
-      <${Health} ...${result.error ? { kind: "warn", title: t("health.unknown"), text: t("health.unknown_text") } : healthSummary({ ...health, failsReads, hasBackup: backups.error ? false : hasBackup(backups.data, places) }, current, nodes)}>
-        <${Problems} problems=${current.troubles} notices=${current.notices} nodes=${nodes} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
+    <${QueryResult} result=${result}>${({ nodes, current, membership }) => html`
+      <${Health} ...${headline(result.data)}>
+        ${isUnsettled(membership) && html`<div><a class="button primary" href=${to("nodes", "membership")}>${t("membership.see")}</a></div>`}
+        <${Problems} problems=${current.troubles} notices=${current.notices} nodes=${nodes} setAside=${membership.setAside} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
       <${NewVersion} data=${update.data} />
       <${OnlyPaths} names=${current.onlyPaths} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />
       <${FileSystemWarnings} warnings=${current.fileSystemWarnings} />
-      ${nodes.every(({ isUp }) => isUp) && html`<${Protection} status=${backups.data} places=${places} kit=${kit.data} isCluster=${nodes.length > 1} />`}
+      ${!isUnsettled(membership) && nodes.every(({ isUp }) => isUp) && html`<${Protection} status=${backups.data} places=${places} kit=${kit.data} isCluster=${nodes.length > 1} />`}
       ${!failsReads && part(statistics, (data) => html`<div class="grid"><${Capacity} statistics=${data} nodes=${nodes} /><${Contents} ...${data} /></div>`)}
       ${nodes.length > 1 && html`<${Nodes} nodes=${nodes} />`}
       ${part(activity, ({ workers, events }) => html`${workers.length > 0 && html`<${Workers} workers=${workers} />`}<${Events} events=${events} />`)}`}<//>
@@ -122,6 +130,7 @@ function Nodes({ nodes }) {
 }
 
 export function NodeState({ node }) {
+  if (node.inOtherGroup) return html`<${Tag} kind="warn">${t("nodes.other_group")}<//>`;
   if (!node.isUp) {
     if (node.formerTags && !isMissed(node)) return html`<${Tag}>${t("nodes.removed")}<//>`;
     const ago = node.lastSeenSecsAgo;

@@ -26,10 +26,15 @@ export const Health = ({ kind, title, text, children }) => html`
     <div class="stack grow"><div role="status"><h2>${title}</h2><p>${text}</p></div>${children}</div></section>`;
 
 /** The causes under the headline. All that concerns offline nodes is one cause, and is shown at once. */
-export function Problems({ problems, notices, nodes, reload }) {
+export function Problems({ problems, notices, nodes, setAside, reload }) {
   const isCutOff = notices.some(({ mayBeOn }) => mayBeOn);
-  const missed = nodes.filter(isMissed);
-  const others = problems.filter(({ isOutage, node }) => !isOutage && !missed.some(({ id }) => id === node));
+  const absent = nodes.filter(isMissed);
+  const missed = absent.filter(({ inOtherGroup }) => !inOtherGroup);
+  const isInHeadline = ({ actions }) => actions[0]?.name === "choose_way_out";
+  const others = problems.filter((problem) => !problem.isOutage && !isInHeadline(problem) && !absent.some(({ id }) => id === problem.node));
+  // A console shows only what its own node has set aside.
+  const isElsewhere = ({ kind, detail }) => kind === "rows_set_aside" && !setAside.some(({ name }) => name === detail.subject);
+  const withRemedy = (problem) => (isElsewhere(problem) ? { ...problem, actions: [{ name: "review_elsewhere", calls: [] }] } : problem);
   return html`
     ${missed.length > 0 && html`<article class="stack tight">
       ${missed.filter((node) => node.lastSeenSecsAgo !== null).map((node) => html`
@@ -37,7 +42,7 @@ export function Problems({ problems, notices, nodes, reload }) {
       ${problems.filter(({ detail }) => detail.awayDays).map(({ node, detail }) => html`<p key=${node}>${t("offline.long", detail)}</p>`)}
       ${!isCutOff && html`<p>${t("offline.hint", { n: missed.length })}</p>`}
       <div><a class="button" href=${to("nodes", "gone")}>${t(isCutOff ? "relay.reconnect" : "offline.gone", { n: missed.length })}</a></div></article>`}
-    ${others.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path + problem.detail.subject} problem=${problem} reload=${reload} />`)}`;
+    ${others.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path + problem.detail.subject} problem=${withRemedy(problem)} reload=${reload} />`)}`;
 }
 
 /** A warning that some nodes reach each other only through the nodes with these names. */
@@ -75,7 +80,7 @@ function Problem({ problem, reload }) {
       ${remedy && html`<${RemedyDialog} problem=${problem} action=${remedy} close=${() => setRemedy(null)} reload=${reload} />`}</article>`;
 }
 
-const LINKS = { "nodes/missing": "do.see_files", "settings/disks": "do.see_disks" };
+const LINKS = { "nodes/gone": "offline.gone.one", "nodes/membership": "membership.open", "nodes/missing": "do.see_files", "settings/disks": "do.see_disks" };
 
 function Remedy({ action, choose }) {
   const route = action.page?.split("/");

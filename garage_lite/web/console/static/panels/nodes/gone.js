@@ -1,7 +1,9 @@
 // "This box is gone": says whether every file is safe without the offline nodes, removes them after
 // one confirmation, and then offers to add a replacement. If some of them may well be on, it offers
-// to connect to those instead.
+// to connect to those instead. The other group of a split cluster is removed in the same way, but
+// is running, and has files of its own.
 import { change, read, useQuery } from "../../api.js";
+import { named } from "../../cluster.js";
 import { Check, FormDialog, Password } from "../../parts/dialog.js";
 import { Health } from "../../parts/problems.js";
 import { Notice, QueryResult, Spinner } from "../../parts/status.js";
@@ -13,14 +15,21 @@ import { NewAddress } from "./address.js";
 import { Invitations, ReachabilityDialog } from "./invitations.js";
 
 const TONES = { safe: "good", recent_writes: "warn", unsure: "warn", no_copy: "bad" };
-const named = (nodes) => ({ n: nodes.length, names: nodes.map(({ name }) => name).join(", ") });
-const explanation = ({ verdict, nodes, incomplete }) => t(`gone.${verdict}_text`, { ...named(nodes), others: named(incomplete).names });
+const verdictKey = ({ verdict, running }) => (verdict === "safe" && running.length ? "gone.split_safe" : `gone.${verdict}`);
+const explanation = (plan) => t(`${verdictKey(plan)}_text`, { ...named(plan.nodes), others: named(plan.incomplete).names });
 const obstacles = (nodes) => nodes.filter(({ reason }) => reason !== "copying");
 const Reasons = ({ nodes }) => nodes.map(({ id, name, reason }) => html`<p key=${id}>${t(`gone.why_${reason}`, { name })}</p>`);
 const label = (plan, by) => t(by ? "gone.replace" : "gone.without", { ...named(plan.nodes), by: by?.name });
 
+/** Return the preview, with its nodes divided into those `running` in the other group and the `silent` ones. */
+async function fetchPlan() {
+  const [plan, { otherGroup }] = await Promise.all([read("PreviewLostNodeRemoval"), read("GetNodeMembership")]);
+  const running = plan.nodes.filter((node) => otherGroup.some(({ id }) => id === node.id));
+  return { ...plan, running, silent: plan.nodes.filter((node) => !running.includes(node)) };
+}
+
 export function Gone() {
-  const result = useQuery(() => read("PreviewLostNodeRemoval"), [], 3);
+  const result = useQuery(fetchPlan, [], 3);
   // The choice keeps the preview that the user saw. The node refuses it if things have become worse.
   const [choice, setChoice] = useState(null);
   const [done, setDone] = useState(null);
@@ -37,7 +46,7 @@ function Reconnect({ plan, choose, reload }) {
   const [dialog, setDialog] = useState(null);
   const [confirmed, setConfirmed] = useState(null);
   const [others, close] = [named(plan.mayBeOn), () => setDialog(null)];
-  const offline = plan.nodes.filter(({ id }) => !plan.mayBeOn.some((node) => node.id === id));
+  const offline = plan.silent.filter(({ id }) => !plan.mayBeOn.some((node) => node.id === id));
   return html`
     <${Notice} kind="warn">${offline.length > 0 && t("notice.offline", named(offline))} ${t("notice.cut_off", others)}<//>
     <section class="card stack"><p>${t("gone.relay_step_open")}</p>
@@ -52,13 +61,15 @@ function Reconnect({ plan, choose, reload }) {
 }
 
 function Options({ plan, choose }) {
-  const { verdict, nodes, replacements, copies, copiesAfter } = plan;
+  const { verdict, nodes, running, silent, replacements, copies, copiesAfter } = plan;
   if (!nodes.length) return html`<${Notice} kind="good">${t("health.good_text")}<//>`;
   const button = (by, isFirst) => html`<div><button class="button ${verdict !== "safe" ? "danger" : isFirst ? "primary" : ""}" onClick=${() => choose(by)}>${label(plan, by)}</button></div>`;
   return html`
-    <${Health} kind=${TONES[verdict]} title=${t(`gone.${verdict}`)} text=${explanation(plan)}>
+    <${Health} kind=${TONES[verdict]} title=${t(verdictKey(plan))} text=${explanation(plan)}>
       ${verdict === "unsure" && html`<${Reasons} nodes=${obstacles(plan.incomplete).length ? obstacles(plan.incomplete) : plan.incomplete} />`}<//>
-    ${verdict !== "no_copy" && html`<section class="card stack"><p>${t("gone.only_if", named(nodes))}</p>
+    ${verdict !== "no_copy" && html`<section class="card stack">
+      ${running.length > 0 && html`<p>${t("gone.split_only_if", named(running))}</p>`}
+      ${silent.length > 0 && html`<p>${t("gone.only_if", named(silent))}</p>`}
       ${replacements.map((by, at) => button(by, at === 0))}
       ${copiesAfter > 0 && html`<p>${t(copiesAfter < copies ? "gone.fewer" : "gone.same", { n: copiesAfter })}</p>${button(null, !replacements.length)}`}
       ${!copiesAfter && !replacements.length && html`<p>${t("gone.add_first")}</p><${Invitations} />`}</section>`}
