@@ -20,12 +20,14 @@ from garage_lite.cli.shell.inputs import read_file
 from garage_lite.cli.shell.json_output import notice_stream
 from garage_lite.cli.shell.progress import ProgressLine
 from garage_lite.cli.shell.terminal import print_error
+from garage_lite.config import Config
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import try_lock
 from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
-from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.disk.set_aside import SET_ASIDE
+from garage_lite.core.errors import ConfigError, GarageLiteError
 from garage_lite.core.model.file_paths import STATE_DIRECTORY
 from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.keyring.keys import ClusterKeys
@@ -37,8 +39,8 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import Exporter, Totals, in_thread, is_renamed
 from garage_lite.services.export.folder import MANIFEST, open_folder
 from garage_lite.services.export.manifest import Record, bucket_record
-from garage_lite.services.export.offline import OfflineSource
-from garage_lite.services.export.online import OnlineSource
+from garage_lite.services.export.offline import BlockReader, OfflineSource
+from garage_lite.services.export.online import OnlineSource, read_block
 from garage_lite.services.export.source import NOT_SENT, ExportFailed, ExportSource
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
@@ -184,6 +186,8 @@ async def _open_source(
     use_disks = use_disks or values["cluster_key_file"] is not None
     if use_disks and values["rpc_host"] is not None:
         raise CommandFailed("--rpc-host cannot be combined with options that read the disks")
+    if values["metadata_dir"] is not None and (node_dir := _node_of(values["metadata_dir"])):
+        return await _open_set_aside(context, stack, output, node_dir)
     is_remote = context.flags.rpc_host is not None and not use_disks
     metadata_dir, data_dirs = ("", []) if is_remote else _node_directories(context)
     if not is_remote:
@@ -215,6 +219,72 @@ async def _open_source(
     if keys.problem:
         offline.bucket.warnings.append(keys.problem)
     return offline
+
+
+def _node_of(folder: str) -> str | None:
+    """Return the metadata directory of the node that has set this folder aside, if one has."""
+    node_dir, parent = os.path.split(os.path.dirname(os.path.abspath(folder)))
+    return node_dir if parent == SET_ASIDE else None
+
+
+async def _open_set_aside(
+    context: Context, stack: contextlib.AsyncExitStack, output: _Output, node_dir: str
+) -> ExportSource:
+    """Read set-aside rows, whose blocks and cluster keys are still those of their node.
+
+    The rows never change, so the node may be running. Without it, a block that was moved after the
+    rows were set aside is found by a search of the packs.
+    """
+    values, files = context.values, LocalFiles()
+    name, folder = values["bucket"], values["metadata_dir"]
+    data_dirs, key_paths = list(values["data_dir"] or ()), [f"{node_dir}/{CLUSTER_KEYS_NAME}"]
+    config = await in_thread(_config_of, context, node_dir)
+    if config is not None:
+        data_dirs = data_dirs or [each.path for each in config.data_dir]
+        key_paths = list(config.cluster_key_paths)
+    if not data_dirs:
+        raise CommandFailed(
+            f"the configuration is not that of the node in {node_dir}. Name that node's"
+            " configuration with -c, or its data directories with --data-dir."
+        )
+    await in_thread(_check_outside, values["dir"], [node_dir, *data_dirs])
+    from_node = None
+    if config is not None and not values["offline"]:
+        from_node = await _blocks_of_node(context, stack)
+    output.source = {"kind": "disks", "metadataDir": folder}
+    where = "the disks" if from_node is None else "the running node"
+    output.line(f"Exporting {name} from the rows set aside in {folder}, with blocks from {where}.")
+    output.progress.show("Reading the metadata")
+    rows = await in_thread(ReadableRows, files, f"{folder}/metalog", SUFFIX_BYTES)
+    stack.callback(rows.close)
+    rows.notes = []  # They only say that a snapshot may be older than its node.
+    blocks = await in_thread(ReadOnlyBlocks, files, [] if from_node else data_dirs, rows.get)
+    keys = await in_thread(_load_keys, context, key_paths)
+    source = await in_thread(OfflineSource, rows, blocks, name, keys.keys, from_node)
+    if keys.problem:
+        source.bucket.warnings.append(keys.problem)
+    return source
+
+
+def _config_of(context: Context, node_dir: str) -> Config | None:
+    """Return the configuration if it is that node's. With --data-dir, it may also be unusable."""
+    try:
+        config = context.config
+    except ConfigError as error:
+        if not context.values["data_dir"]:
+            advice = "Without a configuration, name the data directories with --data-dir."
+            raise CommandFailed(f"{error.message}\n{advice}") from error
+        return None
+    return config if os.path.realpath(config.metadata_dir) == os.path.realpath(node_dir) else None
+
+
+async def _blocks_of_node(context: Context, stack: contextlib.AsyncExitStack) -> BlockReader | None:
+    """Return None if the node can't be reached, which is normal when it is stopped."""
+    try:
+        client, _ = await stack.enter_async_context(open_client(context))
+    except (CommandFailed, GarageLiteError):
+        return None
+    return partial(read_block, client)
 
 
 async def _open_backup(
@@ -268,15 +338,19 @@ def _named_keys(path: str) -> KeyFile:
 
 
 def _cluster_keys(context: Context, metadata_dir: str) -> KeyFile:
-    """Load the keys of the stopped node, and those of --cluster-key-file. This blocks."""
-    files, given = LocalFiles(), context.values["cluster_key_file"]
+    """Load the keys of the stopped node, like `_load_keys`."""
     paths = [f"{metadata_dir}/{CLUSTER_KEYS_NAME}"]
     if context.values["metadata_dir"] is None:
         paths = list(context.config.cluster_key_paths)
-    if given is not None:
+    return _load_keys(context, paths)
+
+
+def _load_keys(context: Context, paths: list[str]) -> KeyFile:
+    """Load the keys of these files, and those of --cluster-key-file. This blocks."""
+    if (given := context.values["cluster_key_file"]) is not None:
         _named_keys(given)
-        paths.append(given)
-    return load_cluster_keys(files, paths)
+        paths = [*paths, given]
+    return load_cluster_keys(LocalFiles(), paths)
 
 
 def _node_directories(context: Context) -> tuple[str, list[str]]:

@@ -1,7 +1,8 @@
 """The export source that reads the disks of a stopped node, which may be damaged.
 
 It writes nothing there, and needs neither the node's key nor the cluster's secret. SSE-S3
-objects need the cluster key. The source that reads a backup shares `StoredSource` with it.
+objects need the cluster key. The sources that read a backup and set-aside rows share `StoredSource`
+with it.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from garage_lite.core.block.pack_format import Location
@@ -44,6 +45,7 @@ from garage_lite.services.export.source import BucketFacts, Content, Entry, Expo
 
 T = TypeVar("T")
 P = TypeVar("P", bound=tuple[Any, ...])
+BlockReader = Callable[[BlockHash], Awaitable[bytes]]
 
 _SHOWN_MAX: Final = 100
 """Maximum number of buckets in an error message, and of damaged key ranges in the report."""
@@ -153,8 +155,8 @@ class StoredSource(Generic[P], ABC):
         return Content(entry.version, self._chunks(entry.version, key))
 
     async def _chunks(
-        self, version: ObjectVersion, key: CustomerKey | None
-    ) -> AsyncIterator[Buffer]:
+        self, version: ObjectVersion, key: ContentKey | None
+    ) -> AsyncGenerator[Buffer, None]:
         pieces = self._pieces(version, key)
         try:
             while (piece := await self._next(pieces)) is not None:
@@ -173,8 +175,9 @@ class StoredSource(Generic[P], ABC):
         if not version.size:
             return
         encryption = version.meta.encryption
-        if encryption is not None and encryption.wrapped_key is not None:
-            key = self._object_key(encryption.wrapped_key)
+        wrapped = None if encryption is None else encryption.wrapped_key
+        if wrapped is not None and not isinstance(key, ObjectKey):
+            key = self._object_key(wrapped)
         if version.kind is VersionKind.INLINE:
             content = self._inline(rowkeys.inline_row(self.bucket.id, version.id))
             if not content:
@@ -222,11 +225,20 @@ class StoredSource(Generic[P], ABC):
 
 class OfflineSource(StoredSource[tuple[BlockHash, Location | None]]):
     def __init__(
-        self, rows: ReadableRows, blocks: ReadOnlyBlocks, name: str, keys: ClusterKeys
+        self,
+        rows: ReadableRows,
+        blocks: ReadOnlyBlocks,
+        name: str,
+        keys: ClusterKeys,
+        from_node: BlockReader | None = None,
     ) -> None:
-        """Find a bucket by alias or id prefix. This blocks. Raises ExportFailed."""
+        """Find a bucket by alias or id prefix. This blocks. Raises ExportFailed.
+
+        `from_node` reads the blocks in place of `blocks`, because a running node may move them.
+        """
         super().__init__(rows, find_bucket(rows, name, "on these disks"), keys)
         self._blocks = blocks
+        self._from_node = from_node
         self.bucket.warnings += blocks.unusable_directories()
         self._describe_cluster()
 
@@ -254,6 +266,8 @@ class OfflineSource(StoredSource[tuple[BlockHash, Location | None]]):
         return block, self._blocks.location(block)
 
     async def _read_block(self, place: tuple[BlockHash, Location | None]) -> bytes:
+        if self._from_node is not None:
+            return await self._from_node(place[0])
         try:
             return (await in_thread(self._blocks.get_at, *place)).content
         except StorageFailed:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from garage_lite.core.ids import BucketId
+from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import VersionTimestamp
@@ -88,6 +88,16 @@ class OnlineSource:
 
     def may_be_outdated(self, entry: Entry) -> bool:
         return False
+
+
+async def read_block(client: RpcClient, block: BlockHash) -> bytes:
+    """Return a block from wherever the node keeps it now. Raises Unreadable."""
+    try:
+        reply = await _call(client, "export/block", [block], STALL_SECONDS)
+    except PeerFailed as error:
+        raise Unreadable(error.message) from error
+    assert reply.stream is not None
+    return b"".join([bytes(chunk) async for chunk in _chunks(reply.stream)])
 
 
 async def _call(

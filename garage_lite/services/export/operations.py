@@ -7,6 +7,7 @@ They keep no state between calls.
     export/rows:   [bucket id, start] -> [object rows from `start` on, next start or nil]
     export/read:   [bucket id, key, version id or nil, [SSE-C key, its MD5] or nil]
                    -> [timestamp, object row] and the content as a stream, or nil if it is deleted
+    export/block:  [hash] -> nil, and the block's content as a stream; for rows that are set aside
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from functools import partial
 from typing import Any, Final
 
 from garage_lite.core.errors import ContentGone, InvalidArgument, NoSuchKey, NoSuchVersion
-from garage_lite.core.ids import BucketId
+from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, BucketId
 from garage_lite.core.limits import KIB, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
@@ -37,6 +38,7 @@ def export_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaita
         "export/bucket": partial(_bucket, context),
         "export/rows": partial(_rows, context),
         "export/read": partial(_read, Objects(context.storage), context),
+        "export/block": partial(_block, context),
     }
 
 
@@ -88,6 +90,19 @@ async def _read(objects: Objects, context: AdminContext, parameters: Any) -> Rpc
         await objects.check_not_lost(bucket_id, key, version)
         raise
     return RpcReply([list(version.timestamp), version.encode()], content)
+
+
+async def _block(context: AdminContext, parameters: Any) -> RpcReply:
+    match parameters:
+        case [bytes() as block, *_] if len(block) == BLOCK_HASH_BYTES:
+            content = await context.storage.blocks.get(BlockHash(block))
+        case _:
+            raise InvalidArgument("expected a block's hash")
+    return RpcReply(None, _as_stream(content))
+
+
+async def _as_stream(content: bytes) -> AsyncGenerator[bytes, None]:
+    yield content
 
 
 async def _content(

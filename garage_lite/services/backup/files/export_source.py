@@ -23,7 +23,7 @@ from garage_lite.core.model.rowkeys import KEY_END, Table, after_prefix, escape,
 from garage_lite.core.ports import Buffer
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.store.objects.sse_c import CustomerKey
+from garage_lite.core.store.objects.sse_c import ContentKey, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
 from garage_lite.services.backup.files.copied_rows import CopiedRows
@@ -134,7 +134,7 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
         return await super().read(entry, newest, key)
 
     async def _chunks(
-        self, version: ObjectVersion, key: CustomerKey | None
+        self, version: ObjectVersion, key: ContentKey | None
     ) -> AsyncGenerator[Buffer, None]:
         """The objects that are being read share BACKUP_BLOCK_BYTES for their next blocks."""
         pieces, tasks, largest = self._pieces(version, key), deque[asyncio.Task[Buffer]](), 0
