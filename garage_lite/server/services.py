@@ -61,7 +61,9 @@ def add_imports(
         access = BucketConfig(node.buckets, node.catalog)
         store = node.storage, node.objects, node.uploads, access, node.keys
         jobs = node.workers.runner, files, directory
-        return await Imports.load(ImportContext(*store, *jobs, privileged))
+        return await Imports.load(
+            ImportContext(*store, *jobs, node.membership.set_aside, privileged)
+        )
 
     imports = Lazy(load, lambda: files.exists(directory), saves_alone=True)
     admin.services.add(IMPORTS, imports)

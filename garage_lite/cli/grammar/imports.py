@@ -11,6 +11,7 @@ COMMANDS: Final = (
         Positional(
             "SOURCE",
             "A folder, or an S3 URL with SOURCE_ACCESS_KEY_ID and SOURCE_SECRET_ACCESS_KEY set",
+            required=False,
             kind="file",
         ),
         Option(
@@ -36,6 +37,8 @@ COMMANDS: Final = (
         ),
         value_option("--region", "REGION", "Region of the source [detected]"),
         value_option("--ca-cert", "FILE", "Certificate to trust, in PEM format"),
+        value_option("--set-aside", "NAME", "Copy the missing files of these set-aside rows"),
+        flag("--separate", "With --set-aside: copy them all into a new private bucket"),
         flag("--detach", "Return once the import has started"),
         shows=True,
         examples=(

@@ -22,7 +22,7 @@ from garage_lite.web.admin.api import ops
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.imports import StartFolderImportRequest
 
-_FOR_SERVERS: Final = ("users", "versions", "ignore_etags", "garage_admin", "region", "ca_cert")
+FOR_SERVERS: Final = ("users", "versions", "ignore_etags", "garage_admin", "region", "ca_cert")
 
 
 def names_folder(context: Context) -> bool:
@@ -64,7 +64,7 @@ async def require_own_bucket(api: Api, request: StartFolderImportRequest) -> Non
 def start_reader(context: Context) -> tuple[StartFolderImportRequest, Callable[[], None]]:
     """Return the request for the node, and a function that ends the reader if that is refused."""
     values = context.values
-    for name in filter(values.get, _FOR_SERVERS):
+    for name in filter(values.get, FOR_SERVERS):
         raise CommandFailed(f"--{name.replace('_', '-')} does not apply to a folder.")
     path = Path(os.path.realpath(typed_path(values["source"])))
     shown = os.fsencode(path).decode(errors="backslashreplace")

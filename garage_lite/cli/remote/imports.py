@@ -14,7 +14,12 @@ from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, TypedDict
 
-from garage_lite.cli.remote.import_folder import names_folder, require_own_bucket, start_reader
+from garage_lite.cli.remote.import_folder import (
+    FOR_SERVERS,
+    names_folder,
+    require_own_bucket,
+    start_reader,
+)
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
 from garage_lite.cli.shell.inputs import ask, read_certificate, read_file
@@ -36,6 +41,7 @@ if TYPE_CHECKING:
         ImportSummary,
         ListImportSourceBucketsRequest,
         StartImportRequest,
+        StartSetAsideImportRequest,
     )
 
 _FOLLOW: Final = "garage-lite import-status"
@@ -44,13 +50,22 @@ _RETRY: Final = (
     " cause that the report names."
 )
 _RESOLVE: Final = "Resolve the causes named above before you repeat the import."
+_NOT_FOR_SET_ASIDE: Final = (*FOR_SERVERS, "bucket", "overwrite", "check", "recheck")
 
 
 def start(context: Context) -> None:
     """The prompts come before the event loop starts, so that Ctrl-C interrupts them."""
+    values = context.values
+    if values["set_aside"] is not None:
+        return asyncio.run(
+            with_node(partial(_start_set_aside, _set_aside_request(context)), context)
+        )
+    if values["source"] is None:
+        raise CommandFailed("Name a folder or an S3 server as SOURCE, or give --set-aside NAME.")
+    if values["separate"]:
+        raise CommandFailed("--separate needs --set-aside.")
     if names_folder(context):
         return _start_folder(context)
-    values = context.values
     if values["check"] or values["keep_both"]:
         raise CommandFailed("--check and --keep-both apply only to a folder, not to an S3 server.")
     request: StartImportRequest = {
@@ -87,6 +102,21 @@ def _start_folder(context: Context) -> None:
     with ExitStack() as unstarted:
         unstarted.callback(end_reader)
         asyncio.run(with_node(run, context))
+
+
+def _set_aside_request(context: Context) -> StartSetAsideImportRequest:
+    values = context.values
+    if values["source"] is not None:
+        raise CommandFailed("--set-aside can't be combined with a SOURCE.")
+    for name in filter(values.get, _NOT_FOR_SET_ASIDE):
+        raise CommandFailed(f"--{name.replace('_', '-')} does not apply to --set-aside.")
+    return {"name": values["set_aside"], "separate": values["separate"]}
+
+
+async def _start_set_aside(request: StartSetAsideImportRequest, context: Context, api: Api) -> None:
+    with _refusals():
+        job = await api.call(ops.StartSetAsideImport(request), named=False)
+    await _show(context, api, job, None)
 
 
 @contextmanager
@@ -182,7 +212,7 @@ def _print_header(job: ImportReport) -> None:
         [
             ("ID:", job["id"]),
             ("Source:", job["url"]),
-            ("Buckets:", str(len(job["buckets"]))),
+            ("Buckets:", str(len(job["buckets"]) or "all")),
             ("Started:", format_time(job["startedAt"])),
         ]
     )

@@ -13,6 +13,7 @@ from garage_lite.services.transfer.importing.record import ImportOptions, Source
 from garage_lite.services.transfer.importing.service import Imports
 from garage_lite.services.transfer.mirror.record import FAILED_RUNS_MAX
 from tests.outgoing.outages import BUG, FAILURES, FALSE_SUCCESSES, outage
+from tests.services.transfer.importing.folders import set_aside_rows
 from tests.services.transfer.mirror_pair import contents, p
 from tests.services.transfer.proxy import ALWAYS, respond, s3_error
 from tests.support.waiting import until_async
@@ -89,7 +90,8 @@ async def importer(p, tmp_path):
         await p.remote.put("far", key, body, len(body), {})
     await p.local.create_bucket("far")
     store = here.storage, here.objects, here.uploads, BucketConfig(here.buckets, here.names)
-    context = ImportContext(*store, here.keys, p.services.runner, LocalFiles(), f"{tmp_path}/i")
+    jobs = p.services.runner, LocalFiles(), f"{tmp_path}/i"
+    context = ImportContext(*store, here.keys, *jobs, set_aside_rows(tmp_path))
 
     async def restart():
         if loaded:

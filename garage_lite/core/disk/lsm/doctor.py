@@ -56,7 +56,7 @@ from garage_lite.core.ports import Buffer, Files
 
 REDUNDANCY_CHECK: Final = "redundancy"
 """The check that reports damage which parity or the manifest's copy repairs without any loss."""
-_CACHE_BYTES: Final = 8 * MIB
+CACHE_BYTES: Final = 8 * MIB
 
 
 class Thoroughness(Enum):
@@ -100,7 +100,7 @@ class ExaminedStore:
     """The SSTables whose damage, or whose parity's, can be repaired without loss."""
     _opened: dict[int, SSTableFile] = field(default_factory=dict)
     _access: ReadContext = field(
-        default_factory=lambda: ReadContext(ByteCache(_CACHE_BYTES), ByteCache(_CACHE_BYTES))
+        default_factory=lambda: ReadContext(ByteCache(CACHE_BYTES), ByteCache(CACHE_BYTES))
     )
     _view: SSTableSet | None = None
 
@@ -218,7 +218,7 @@ def examine(
     suffix_bytes: Mapping[int, int],
     new_id: bytes,
     findings: Findings,
-    cache_bytes: int = _CACHE_BYTES,
+    cache_bytes: int = CACHE_BYTES,
     check: Thoroughness = Thoroughness.ROWS,
 ) -> ExaminedStore:
     """Check every file of a metadata directory.

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
-from garage_lite.core.disk.lsm.doctor import ExaminedStore, examine
+from garage_lite.core.disk.lsm.doctor import CACHE_BYTES, ExaminedStore, Thoroughness, examine
 from garage_lite.core.disk.lsm.sstable_files import SSTABLE_PREFIX
 from garage_lite.core.disk.lsm.wal_writer import numbered_path
 from garage_lite.core.errors import DataDirError
@@ -64,12 +64,22 @@ class ReadableRows:
     where that can happen.
     """
 
-    def __init__(self, files: Files, directory: str, suffix_bytes: Mapping[int, int]) -> None:
+    def __init__(
+        self,
+        files: Files,
+        directory: str,
+        suffix_bytes: Mapping[int, int],
+        cache_bytes: int = CACHE_BYTES,
+        check: Thoroughness = Thoroughness.ROWS,
+    ) -> None:
         """Check every file. Raises DataDirError and StorageFailed like `examine`."""
         if not files.exists(directory):
             raise DataDirError(f"there is no metadata in {directory}")
-        found = examine(files, directory, suffix_bytes, _UNKNOWN_STORE_ID, Findings())
+        found = examine(
+            files, directory, suffix_bytes, _UNKNOWN_STORE_ID, Findings(), cache_bytes, check
+        )
         self._found = found
+        self.store_id = found.manifest.store_id
         self.losses = [*found.manifest.damage, *found.damage, *found.possible_losses]
         """Descriptions of the losses that may affect any row."""
         self.notes = found.warnings

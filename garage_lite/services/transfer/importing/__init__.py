@@ -1,4 +1,4 @@
-"""Imports buckets of another S3 server, a folder or a disk into this cluster.
+"""Imports buckets of another S3 server, a folder, a disk or set-aside rows into this cluster.
 
 context        the parts of a node that imports use
 destination    a bucket of this cluster as the destination of the engine
@@ -13,6 +13,8 @@ plan           decides which versions of a key to copy
 probe          checks the source before an import starts
 record         the settings and the saved state of an import
 service        starts, lists, cancels and resumes this node's imports
+set_aside_job  runs the import of the files that only a node's set-aside rows have
 source         a bucket of another server as the source of the engine
+stored_bucket  a bucket in set-aside rows as the source of the engine
 writer         stores one version with the source's time, ETag and parts
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from garage_lite.core.disk.set_aside import SetAsideRows
 from garage_lite.core.ports import Files
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.bucket_config import BucketConfig
@@ -29,4 +30,5 @@ class ImportContext(NamedTuple):
     files: Files
     directory: str
     """Where the jobs are saved."""
+    set_aside: SetAsideRows
     privileged: PrivilegedClient = NO_SERVICE

@@ -67,14 +67,14 @@ _UNCLEAN: Final = coded(
     " to a Linux computer, eject it, and import again.",
 )
 _REPLACED: Final = coded("import.replaced", "It has replaced an earlier file of this name.")
-_NUMBERED: Final = coded("import.numbered", "It got a number, because another file has its name.")
+NUMBERED: Final = coded("import.numbered", "It got a number, because another file has its name.")
 _RENAMED: Final = coded("import.renamed", "Its path was converted from another encoding.")
 _MISSING: Final = coded("import.missing", "It is not here. Import it, unless you have moved it.")
 _DIFFERS: Final = coded("import.differs", "The file here has other content, or can't be read.")
 _LINKS: Final = coded("import.links", "Links and special files have no content, and were left out.")
 _SYSTEM: Final = coded("import.system", "This folder belongs to the system, and was left out.")
 _SKIPPED: Final = {"!link": _LINKS, "!special": _LINKS, SYSTEM: _SYSTEM}
-_NUMBERED_ID: Final = "numbered"
+NUMBERED_ID: Final = "numbered"
 """Stands for the source of a numbered copy, so that no source's file of that name replaces it."""
 _TAKEN: Final = coded(
     "import.taken",
@@ -89,7 +89,7 @@ _LOOKS_ALIKE: Final = coded(
     "Its path also exists here in another Unicode form. Both are kept. Rename one, because some"
     " programs show only one of them.",
 )
-_Opener = Callable[[], SourceBody]
+Opener = Callable[[], SourceBody]
 
 
 class FolderImport(ImportSteps):
@@ -212,7 +212,7 @@ class FileDestination(LocalDestination):
         if options.check:
             raise ObjectError(_DIFFERS if current else _MISSING)
         if current is not None and options.keep_both and not is_repair:
-            key, source_id = await self._free_name(source, entry), _NUMBERED_ID
+            key, source_id = await self._free_name(source, entry), NUMBERED_ID
             current = newest = None
         self._require_unchanged(entry, newest)
         if current is None:
@@ -238,15 +238,18 @@ class FileDestination(LocalDestination):
         if current is not None and current.size:
             transfer.note(note := _REPLACED)
         elif key != entry.key or entry.etag.endswith(RENAMED):
-            note = _RENAMED if key == entry.key else _NUMBERED
+            note = _RENAMED if key == entry.key else NUMBERED
         if note:
             await self._journal.add_line(key, note, is_change=True)
         return entry.size
 
-    async def _has_other_copy(self, entry: Entry, open_body: _Opener, *, is_taken: bool) -> bool:
-        """Look at all numbers, because the owner may have deleted some, or the first file."""
+    async def _has_other_copy(self, entry: Entry, open_body: Opener, *, is_taken: bool) -> bool:
         if entry.key.endswith("/"):
             return await self._locally(partial(self._exists, entry.key.encode()))
+        return await self._has_numbered_copy(entry, open_body, is_taken=is_taken)
+
+    async def _has_numbered_copy(self, entry: Entry, open_body: Opener, *, is_taken: bool) -> bool:
+        """Look at all numbers, because the owner may have deleted some, or the first file."""
         stem, extension = splitext(entry.key)
         async with aclosing(self._objects(f"{stem} (".encode())) as listing:
             async for (other,) in listing:
@@ -254,11 +257,14 @@ class FileDestination(LocalDestination):
                     other.size == entry.size
                     and re.sub(r"^ \(\d+\)", "", other.key.removeprefix(stem)) == extension
                     and (version := await self._version(other.key))
-                    and (is_taken or version.attributes.get(IMPORTED) == _NUMBERED_ID)
-                    and await self._locally(partial(self._has_same_bytes, open_body, version))
+                    and (is_taken or version.attributes.get(IMPORTED) == NUMBERED_ID)
+                    and await self._is_same_file(entry, open_body, version)
                 ):
                     return True
         return False
+
+    async def _is_same_file(self, entry: Entry, open_body: Opener, here: ObjectVersion) -> bool:
+        return await self._locally(partial(self._has_same_bytes, open_body, here))
 
     async def _free_name(self, source: TransferSource, entry: Entry) -> str:
         """Return a numbered name that no file or folder has, here or at the source."""
@@ -266,11 +272,14 @@ class FileDestination(LocalDestination):
             key = f" ({number})".join(splitext(entry.key))
             require_readable(entry._replace(key=key))
             paths = (key.encode(), f"{key}/".encode())
-            if not any([await self._locally(partial(self._exists, each)) for each in paths]):
-                stamp = (await source.lookup(key))[0].etag
-                if stamp.startswith("!") and stamp != "!special":  # That is a folder's stamp.
-                    break
+            is_taken = any([await self._locally(partial(self._exists, each)) for each in paths])
+            if not is_taken and not await self._is_at_source(source, key):
+                break
         return key
+
+    async def _is_at_source(self, source: TransferSource, key: str) -> bool:
+        stamp = (await source.lookup(key))[0].etag
+        return not stamp.startswith("!") or stamp == "!special"  # That is a folder's stamp.
 
     async def _check_new_name(self, key: bytes, transfer: KeyTransfer) -> None:
         """On a drive, a folder hides a file of its name, and two Unicode forms look the same."""
@@ -288,7 +297,7 @@ class FileDestination(LocalDestination):
             return any(await self._target.objects.heads(self._bucket_id, [path]))
         return bool((await self._listing.objects(self._bucket_id, prefix=path, limit=1)).entries)
 
-    async def _has_same_bytes(self, open_body: _Opener, version: ObjectVersion) -> bool:
+    async def _has_same_bytes(self, open_body: Opener, version: ObjectVersion) -> bool:
         """Read both sides. A version that is damaged or needs an SSE-C key counts as different."""
         theirs, ours = blake3(), blake3()
         async with aclosing(open_body()) as body:

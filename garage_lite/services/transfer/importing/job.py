@@ -44,6 +44,7 @@ from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import endpoint_of, garage_takeover
 from garage_lite.services.transfer.importing.record import (
+    LEFT_DELETED,
     BucketRecord,
     ImportOptions,
     ImportRecord,
@@ -63,7 +64,7 @@ log = logging.getLogger(__name__)
 
 _PASSES_MAX: Final = 2
 """The second pass copies the keys that failed during a short outage."""
-_NOTES_OF_EVERY_PASS: Final = ("import.same_content", "import.links", "import.system")
+_NOTES_OF_EVERY_PASS: Final = ("import.same_content", "import.links", "import.system", LEFT_DELETED)
 _VERSIONED: Final = re.compile(rb"<Status>\s*(Enabled|Suspended)")
 _LISTING_BACKOFF: Final = Backoff(attempts=7)
 _OBJECT_BACKOFF: Final = Backoff(attempts=2)

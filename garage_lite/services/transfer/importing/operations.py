@@ -1,6 +1,6 @@
-"""The operations that import buckets, a folder or a disk. An import belongs to the node that
-received the request. No response contains the source's credentials. Admin tokens and the console
-can't name a path, but only a USB disk that the box does not use."""
+"""The operations that import buckets, a folder, a disk or set-aside rows. An import belongs to the
+node that received the request. No response contains the source's credentials. Admin tokens and the
+console can't name a path, but only a USB disk that the box does not use."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.coded import code_of, coded
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.privileged.protocol import Refused, Volume
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
         ListImportSourceBucketsResponse,
         StartFolderImportRequest,
         StartImportRequest,
+        StartSetAsideImportRequest,
     )
 
 IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
@@ -91,6 +92,15 @@ async def start_folder_import(
     )
     service = await context.services.require(IMPORTS).get()
     record = await service.start_folder(name, access, trim(request["bucket"]), options)
+    return _import_json(service, record)
+
+
+@changes(ops.StartSetAsideImport, password=False)
+async def start_set_aside_import(
+    context: AdminContext, request: StartSetAsideImportRequest
+) -> ImportReport:
+    service = await context.services.require(IMPORTS).get()
+    record = await service.start_set_aside(request["name"], separate=bool(request.get("separate")))
     return _import_json(service, record)
 
 
@@ -211,6 +221,8 @@ def _import_json(service: Imports, record: ImportRecord) -> ImportReport:
 def _advice(record: ImportRecord) -> str | None:
     if record.ended_ms is None or record.url.startswith(("http://", "https://")):
         return None
+    if record.set_aside:
+        return _set_aside_advice(record)
     if not record.is_complete or record.buckets[0].notes:
         return coded(
             "import.keep_source", "Don't erase the source: it may have files that you need."
@@ -221,6 +233,22 @@ def _advice(record: ImportRecord) -> str | None:
         "import.erasable",
         "Every file of this folder or partition is here with the same content, apart from any that"
         " the notes name. You can erase it once you have a backup.",
+    )
+
+
+def _set_aside_advice(record: ImportRecord) -> str:
+    from garage_lite.services.transfer.importing.record import LEFT_DELETED
+
+    has_left_some = any(code_of(note.message) == LEFT_DELETED for note in record.report.notes)
+    if has_left_some or not record.is_complete:
+        return coded(
+            "import.keep_set_aside",
+            "Some files were not copied. Check them before you delete what was set aside.",
+        )
+    return coded(
+        "import.set_aside_done",
+        "The cluster now has every current file that was set aside. You can delete what was set"
+        " aside, unless you need its old versions or its bins.",
     )
 
 

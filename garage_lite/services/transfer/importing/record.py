@@ -19,6 +19,9 @@ SETTINGS_CHARS_MAX: Final = 256 * 1024
 """The notes about the settings of all buckets."""
 CAUSES_MAX: Final = 40
 PLACES_MAX: Final = 20
+SET_ASIDE_FORMAT: Final = 3
+LEFT_DELETED: Final = "import.left_deleted"
+"""The code of the note about set-aside files whose names the cluster has deleted since."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +36,8 @@ class ImportOptions:
     """Compare the tags and locks of unchanged objects, which listings do not show."""
     keep_both: bool = False
     check: bool = False
+    separate: bool = False
+    """Copy set-aside files into a private bucket, even if their own still exists."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +64,8 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class FolderAccess:
-    """How to reach a folder: by its reader's secret, or by the id of a disk's volume."""
+    """How to reach a folder: by its reader's secret, or by the id of a disk's volume. Set-aside
+    rows need neither."""
 
     origin: str
     prefix: str = ""
@@ -132,14 +138,18 @@ class ImportRecord:
     key_notes: list[tuple[str, str]] = field(default_factory=list)
     """Like `BucketRecord.notes`, about Garage's access keys."""
     format: int = 1
-    """2 with `check` or `keep_both`, so that no older release resumes it as a plain import."""
+    """2 with `check` or `keep_both`, and 3 with `set_aside`, so that no older release resumes it as
+    another kind of import."""
     causes: list[Cause] = field(default_factory=list)
     list_bytes: dict[str, int] = field(default_factory=dict)
     confirmation: Confirmation | None = None
     """None if an older release began the import, until it resumes."""
+    set_aside: str = ""
+    """The name of the set-aside rows that are the source. The job then fills in `buckets`."""
 
     def __post_init__(self) -> None:
-        if self.format not in (1, 2 if self.options.check or self.options.keep_both else 1):
+        newest = 2 if self.options.check or self.options.keep_both else 1
+        if self.format not in (1, SET_ASIDE_FORMAT if self.set_aside else newest):
             raise ValueError("it has a newer format")
 
     def count_cause(self, bucket: str, key: str, why: str, *, is_change: bool = False) -> None:
@@ -163,7 +173,7 @@ class ImportRecord:
 
     def has_settings_of(self, other: ImportRecord) -> bool:
         def settings(record: ImportRecord) -> object:
-            names = {bucket.name for bucket in record.buckets}
+            names = record.set_aside or {bucket.name for bucket in record.buckets}
             return record.url, record.admin_url, record.options, record.is_whole_source, names
 
         return settings(self) == settings(other)

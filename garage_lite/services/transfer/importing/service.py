@@ -15,6 +15,7 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.disk.monitored_files import run_on_disk
+from garage_lite.core.disk.set_aside import SET_ASIDE
 from garage_lite.core.errors import (
     InvalidArgument,
     NodeStopping,
@@ -33,11 +34,12 @@ from garage_lite.services.transfer.engine.report import Counts, Estimate, Report
 from garage_lite.services.transfer.importing.context import CREDENTIALS, ImportContext
 from garage_lite.services.transfer.importing.folder_job import FolderImport, release
 from garage_lite.services.transfer.importing.folder_source import FolderSource
-from garage_lite.services.transfer.importing.job import ImportJob
+from garage_lite.services.transfer.importing.job import ImportJob, ImportSteps
 from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import Found, probe
 from garage_lite.services.transfer.importing.record import (
+    SET_ASIDE_FORMAT,
     BucketRecord,
     Credentials,
     FolderAccess,
@@ -46,6 +48,7 @@ from garage_lite.services.transfer.importing.record import (
     ImportRecord,
     SourceAccess,
 )
+from garage_lite.services.transfer.importing.set_aside_job import SetAsideImport
 
 log = logging.getLogger(__name__)
 
@@ -188,6 +191,23 @@ class Imports:
             await release(self._context, access)  # The same import already has a reader.
         return running
 
+    async def start_set_aside(self, name: str, *, separate: bool) -> ImportRecord:
+        """Like `start`, for all buckets of the set-aside rows with this name."""
+        storage = self._context.storage
+        record = ImportRecord(
+            id=storage.entropy.token(8).hex(),
+            url=f"{SET_ASIDE}/{name}",
+            admin_url="",
+            options=ImportOptions(keep_both=True, separate=separate),
+            is_whole_source=True,
+            buckets=[],
+            started_ms=storage.clock.now_ms(),
+            format=SET_ASIDE_FORMAT,
+            set_aside=name,
+        )
+        with self._context.set_aside.in_use(name):
+            return await asyncio.shield(self._begin(record, FolderAccess(record.url)))
+
     async def _begin(
         self, record: ImportRecord, access: SourceAccess | FolderAccess
     ) -> ImportRecord:
@@ -212,9 +232,8 @@ class Imports:
                 else:
                     await self._credentials.save(CREDENTIALS, Credentials(record.id, access))
             await Journal(self._context, record).remove_others({*self._store.records})
-            log.info(
-                "Importing %s from %s", format_count(len(record.buckets), "bucket"), record.url
-            )
+            what = "files" if record.set_aside else format_count(len(record.buckets), "bucket")
+            log.info("Importing %s from %s", what, record.url)
             self._launch(record, access, is_resumed=False)
             return record
 
@@ -226,12 +245,15 @@ class Imports:
             created_ms=record.started_ms, created_clock=record.started_ms * 1000
         )
         confirmed.was_interrupted, confirmed.launched_us = is_resumed, clock.monotonic_us()
-        self._folder = access if isinstance(access, FolderAccess) else None
-        work = (
-            FolderImport(self._context, record, access, is_resumed=is_resumed)
-            if isinstance(access, FolderAccess)
-            else ImportJob(self._context, record, access, is_resumed=is_resumed)
-        )
+        self._folder = None
+        work: ImportSteps
+        if record.set_aside:
+            work = SetAsideImport(self._context, record, is_resumed=is_resumed)
+        elif isinstance(access, FolderAccess):
+            self._folder = access
+            work = FolderImport(self._context, record, access, is_resumed=is_resumed)
+        else:
+            work = ImportJob(self._context, record, access, is_resumed=is_resumed)
         self._outage = work.outage
         self._store.add(record.id, record)
 

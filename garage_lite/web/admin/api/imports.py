@@ -248,3 +248,12 @@ class StartFolderImportRequest(TypedDict):
     """Give a number to a file whose name a different file has here"""
     check: NotRequired[bool | None]
     """Only compare the content of all files, and change nothing"""
+
+
+class StartSetAsideImportRequest(TypedDict):
+    """Garage Lite: the set-aside rows whose files to import"""
+
+    name: str
+    """A name from `setAside` of GetNodeMembership"""
+    separate: NotRequired[bool | None]
+    """Copy all files that the cluster lacks into a private bucket, and none into their own"""

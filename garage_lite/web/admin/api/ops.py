@@ -135,6 +135,11 @@ StartFolderImport: Operation[imports.StartFolderImportRequest, imports.ImportRep
 
 Garage Lite only. A request can't name a path.
 """
+StartSetAsideImport: Operation[imports.StartSetAsideImportRequest, imports.ImportReport]
+"""Start the import of the files that only this node's set-aside rows have
+
+Garage Lite only. Nothing is replaced or deleted. If a different file has the name, both are kept.
+"""
 ListImports: Operation[None, list[imports.ImportSummary]]
 """List the running and recent imports, newest first
 

@@ -8,6 +8,9 @@ from urllib.parse import quote
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.monitor import Disk
+from garage_lite.core.disk.set_aside import SetAsideRows
+from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -16,6 +19,7 @@ from garage_lite.privileged.folder_reader import FolderReader
 from garage_lite.services.transfer.importing.context import ImportContext
 from garage_lite.services.transfer.importing.record import FolderAccess, ImportOptions
 from garage_lite.services.transfer.importing.service import Imports
+from garage_lite.system import SystemClock
 from tests.support.waiting import until_async
 from tests.web.world import S3World
 
@@ -42,6 +46,14 @@ def before_reading(monkeypatch, action):
     monkeypatch.setattr(FolderReader, "_read", hooked)
 
 
+def set_aside_rows(top):
+    """Return the set-aside rows of a node whose metadata directory is `top`."""
+    files = LocalFiles()
+    return SetAsideRows(
+        files, str(top), Disk(files, SystemClock(), DiskRole.METADATA, str(top), "")
+    )
+
+
 class FolderImports:
     def __init__(self, world, top):
         self.world, self.folder, self.socket = world, top / "source", top / "s"
@@ -50,6 +62,7 @@ class FolderImports:
             *(world.storage, world.objects, world.uploads),
             *(BucketConfig(world.buckets, world.names), world.keys),
             *(WorkerRunner(world.clock, lambda: True), LocalFiles(), f"{top}/imports"),
+            set_aside_rows(top),
             PrivilegedClient(str(self.socket)),
         )
         self.imports = Imports(self.context)
