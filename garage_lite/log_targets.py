@@ -25,7 +25,7 @@ RELEASED: Final = {
     "core.cluster.block.service": "core.cluster.block_service",
     "core.cluster.layout.feature_gate": "core.cluster.features",
     "core.cluster.layout.gossip": "core.cluster.layout_exchange",
-    "core.cluster.layout.metadata_owner": "node",
+    "core.cluster.metadata_owner": "node",
     "core.cluster.layout.state": "core.cluster.cluster_layout",
     "core.cluster.sync.incarnations": "core.cluster.peer_stores",
     "core.cluster.sync.recovery": "core.cluster.recovering",

@@ -23,9 +23,9 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.election import LayoutElection
 from garage_lite.core.cluster.layout.feature_gate import TRIAL_FACT, FeatureGate
 from garage_lite.core.cluster.layout.gossip import LayoutGossip
-from garage_lite.core.cluster.layout.metadata_owner import claim_metadata
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.metadata_owner import claim_metadata
 from garage_lite.core.cluster.sync.anti_entropy import AntiEntropy
 from garage_lite.core.cluster.sync.flush import BucketFlush
 from garage_lite.core.cluster.sync.losses import (
@@ -229,14 +229,9 @@ async def running_node(
         layout = _layout(config, platform, replica, cluster)
         # The coordinator persists its newest timestamp last, when no peer can raise it any more.
         stop_last = await stop.enter_async_context(contextlib.AsyncExitStack())
-        features = FeatureGate(
-            layout, peers, state, partial(_is_on_trial, peers, key.node, platform.update_final)
-        )
-        stop.push_async_callback(features.close)
+        features = _features(stop, layout, peers, state, platform.update_final)
         if isinstance(peers, Mesh):
             stop.push_async_callback(peers.stop)
-            if (final := platform.update_final) is not None:
-                peers.publish_fact(TRIAL_FACT, lambda: not final.is_set())
         block_files = await _open_blocks(
             config, platform, disks, metadata, replica, state, layout, pack_bytes
         )
@@ -275,7 +270,7 @@ async def running_node(
         sync = AntiEntropy.make(*parts, clock, entropy, features.level_of)
         stop.push_async_callback(sync.stop)
         yield await _start_services(
-            stop, config, key, platform, state, blocks, k2v, sync, gossip, features, tracker, opened
+            stop, config, key, platform, blocks, k2v, sync, gossip, features, tracker, opened
         )
 
 
@@ -284,7 +279,6 @@ async def _start_services(
     config: Config,
     key: NodeKey,
     platform: Platform,
-    state: NodeState,
     blocks: BlockCoordinator,
     k2v: K2v,
     sync: AntiEntropy,
@@ -296,7 +290,7 @@ async def _start_services(
     """Create the layers above replication, then start the workers and connect to the peers."""
     clock, entropy = platform.clock, platform.entropy
     metadata, tables, layout = sync.store, sync.tables, sync.layout
-    boot, marks = entropy.token(16), opened.marks
+    boot, state, marks = entropy.token(16), opened.state, opened.marks
     hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
     budget = MemoryBudget(config.block_ram_buffer_max)
     options = _store_options(config)
@@ -324,8 +318,7 @@ async def _start_services(
     )
     await _start_peering(stop, state, gossip, sync, workers)
     await stop.enter_async_context(in_background(membership.run()))
-    stop.push_async_callback(storage.mass_changes.share)
-    await stop.enter_async_context(in_background(storage.mass_changes.run()))
+    await _share_mass_changes(stop, storage.mass_changes)
     stop.callback(blocks.store.files.context.begin_stopping)
     return Node(
         config=config,
@@ -351,6 +344,11 @@ async def _start_services(
         keys=AccessKeys(tables, catalog, clock, entropy),
         k2v=k2v,
     )
+
+
+async def _share_mass_changes(stop: contextlib.AsyncExitStack, changes: MassChanges) -> None:
+    stop.push_async_callback(changes.share)
+    await stop.enter_async_context(in_background(changes.run()))
 
 
 def _buckets(
@@ -475,6 +473,20 @@ async def _start_peering(
         sync.layout.banned_by = peers.warnings.banned_by
         await peers.start(state)
         peers.on_connected(lambda *_: sync.peers.wake())
+
+
+def _features(
+    stop: contextlib.AsyncExitStack,
+    layout: ClusterLayout,
+    peers: Peers,
+    state: NodeState,
+    final: asyncio.Event | None,
+) -> FeatureGate:
+    features = FeatureGate(layout, peers, state, partial(_is_on_trial, peers, layout.node, final))
+    stop.push_async_callback(features.close)
+    if isinstance(peers, Mesh) and final is not None:
+        peers.publish_fact(TRIAL_FACT, lambda: not final.is_set())
+    return features
 
 
 def _layout(

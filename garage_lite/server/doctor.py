@@ -28,7 +28,7 @@ from garage_lite.core.block.markers import (
 )
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import lost_key
-from garage_lite.core.cluster.layout.metadata_owner import foreign_metadata
+from garage_lite.core.cluster.metadata_owner import foreign_metadata
 from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
 from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
 from garage_lite.core.disk.high_water import forget_marks, older_metadata

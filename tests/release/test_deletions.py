@@ -9,12 +9,12 @@ from botocore.exceptions import ClientError
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import ProcessCluster
+from tests.cluster.splits import CONTENT, files, remove_the_others, troubles
 from tests.release.archives import RELEASES, releases_from
 from tests.release.nodes import ROOT, TreeNode
 from tests.release.released_code import released_tree, shared_tree  # noqa: F401 - a fixture
 
 WITHOUT_HANDOVER_RECORD = [each for each in RELEASES if each not in releases_from("0.5.0")]
-CONTENT = bytes(range(256)) * 100
 COLLECTS_AT_ONCE = """
 from garage_lite.core.table import tombstones, write_batch
 write_batch.TOMBSTONE_DELAY_MS = tombstones.STAGGER_US = tombstones.MARKED_WAIT_US = 1000
@@ -28,16 +28,6 @@ def cluster(tmp_path):
     cluster = ProcessCluster([TreeNode(tmp_path / f"node{number}") for number in range(3)])
     yield cluster
     cluster.stop()
-
-
-def files(cluster, node, bucket="photos"):
-    client = boto_client(node, cluster.key)
-    keys = [each["Key"] for each in client.list_objects_v2(Bucket=bucket).get("Contents", ())]
-    return {key: client.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
-
-
-def troubles(node):
-    return [each["kind"] for each in node.asked("ListClusterTroubles")["troubles"]]
 
 
 def test_older_replicas_mark_and_drop_a_tombstone(cluster, released_tree):  # noqa: F811
@@ -84,25 +74,23 @@ def test_the_files_of_a_removed_node_are_rescued(cluster, release, tmp_path, tmp
     cluster.until(lambda: is_layout_stable(last))
 
     if not release:
-        last.cli("node", "remove", "--yes", dead.id())
         last.cli("node", "remove", "--yes", removed.id())
-        dead.start()  # The two would be a quorum of their old layout.
     removed.start()
     if not release:
-        cluster.until(lambda: troubles(dead) == troubles(removed) == ["node_banned"])
+        cluster.until(lambda: troubles(removed) == ["node_banned"])
         with pytest.raises(ClientError, match="removed from the cluster"):
             files(cluster, removed)
-        dead.stop()
         last.cli("node", "admit", removed.id())
         last.connect_to(removed)
     else:
-        cluster.until(lambda: removed.asked("GetClusterLayout")["version"] == 2)
+        cluster.until(lambda: "could erase its data" in last.log.read_text())
         removed.cli("repair", "--yes", "tables")
+        assert removed.asked("GetClusterLayout")["version"] == 1
         removed.stop()
         removed.tree = ROOT
         removed.start()
     cluster.until(lambda: troubles(last) == troubles(removed) == ["node_outdated"])
-    with pytest.raises(AssertionError, match=r"(?s)export BUCKET.*import FOLDER.*start it empty"):
+    with pytest.raises(AssertionError, match=r"(?s)node membership.*export BUCKET"):
         removed.cli("troubles")
     with pytest.raises(ClientError, match="removed from the cluster"):
         files(cluster, removed)
@@ -158,3 +146,29 @@ def test_a_removed_node_keeps_its_data_until_it_is_updated(cluster, released_tre
     removed.stop()
     removed.cli("export", "photos", str(tmp_path / "out"))
     assert (tmp_path / "out" / "letter").read_bytes() == CONTENT
+
+
+def test_a_majority_on_an_older_release_keeps_its_uploads(cluster, released_tree):  # noqa: F811
+    """It is never sent the layout in which the updated node has gone on alone."""
+    updated, *older = cluster.nodes
+    for node in older:
+        node.tree = released_tree
+    cluster.start()
+    boto_client(updated, cluster.key).create_bucket(Bucket="photos")
+    cluster.settle()
+    updated.stop()
+    boto_client(older[0], cluster.key).put_object(Bucket="photos", Key="letter", Body=CONTENT)
+    for node in older:
+        node.stop()
+    updated.configure(copies=1)
+    updated.start()
+    remove_the_others(cluster, updated)
+
+    for node in older:
+        node.start()
+    cluster.until(lambda: updated.log.read_text().count("could erase its data") == 2)
+    assert troubles(updated) == ["cluster_split"]
+    for node in older:
+        boto_client(node, cluster.key).put_object(Bucket="photos", Key="later", Body=CONTENT)
+        assert files(cluster, node) == {"letter": CONTENT, "later": CONTENT}
+        assert node.asked("GetClusterLayout")["version"] == 1

@@ -7,6 +7,7 @@ anti-entropy. The package must not know about HTTP or S3 requests.
     throttle      rate limit for background traffic
     timestamps    this node's hybrid clock timestamps, kept increasing across restarts
     agreed_time   whether a moment has passed on a majority of the nodes
+    metadata_owner  ties the metadata to the node's key
     layout/       this node's copy of the layout, its election and its gossip
     table/        coordinator and replica service for rows, including Paxos
     sync/         anti-entropy, tombstone collection and recovery

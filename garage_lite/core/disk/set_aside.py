@@ -24,7 +24,13 @@ from garage_lite.core.disk.lsm.doctor import ExaminedStore, Thoroughness, examin
 from garage_lite.core.disk.lsm.recovery import has_manifest, remove_snapshot
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import Disk
-from garage_lite.core.errors import Conflict, DataDirError, InvalidArgument, StorageFailed
+from garage_lite.core.errors import (
+    Conflict,
+    DataDirError,
+    GarageLiteError,
+    InvalidArgument,
+    StorageFailed,
+)
 from garage_lite.core.findings import Findings
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB
@@ -91,7 +97,11 @@ class SetAsideRows:
         """Take a snapshot, in place of one that an interrupted attempt has left. Raises DiskFull
         and DataDirError too."""
         await self._run(self._make_empty_folder, self.path(name))
-        await store.snapshot(_STORE, self.path(name), for_backup=True)
+        try:
+            await store.snapshot(_STORE, self.path(name), for_backup=True)
+        except GarageLiteError:
+            await self._run(remove_tree, self._files, self.path(name))
+            raise
         await self.load()
 
     def _make_empty_folder(self, path: str) -> None:

@@ -10,7 +10,6 @@ no I/O and must not know connections or which nodes are up.
     handover     which nodes must hand rows over before a version retires
     membership   the states of a node in a cluster, and the way out of each
     groups       nodes that have come to follow different layouts
-    older_releases  what a removed node on an older release may be told
     election     Paxos state for choosing each version
     lookup       replicas and quorum sizes for reads and writes
     zones        recognizes different spellings of one zone name

@@ -9,82 +9,31 @@ from garage_lite.core.cluster.layout.gossip import ENDPOINT as LAYOUT
 from garage_lite.core.cluster.layout.state import ROW
 from garage_lite.core.cluster.table.service import WRITE
 from garage_lite.core.errors import InvalidArgument, NodeOutdated, Unavailable
-from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.sync.digest import shard_of
 from tests.sim.cases.limited_space import take_room
-from tests.sim.cases.scripted import ABSENT
+from tests.sim.cases.removals import (
+    FILES,
+    NEW,
+    OLD,
+    check,
+    go_on,
+    history,
+    objects,
+    play,
+    remove_and_go_on,
+    replace_offline_node,
+    slowed,
+    store,
+    troubles,
+)
 from tests.sim.harness.blocks import stored_blocks
-from tests.sim.harness.convergence import raw_rows
 from tests.sim.harness.loop import fast_forward
-from tests.sim.harness.simulation import Workload, simulate
-from tests.sim.workloads.absences import pass_days, tombstones
+from tests.sim.harness.set_aside_rows import set_aside_files
+from tests.sim.workloads.absences import pass_days
 from tests.sim.workloads.directed import change, holding
 from tests.sim.workloads.layout_changes import acknowledged, losing, settled, skip
 from tests.sim.workloads.operator import Operator
 from tests.support.objects import get_or_none, put
-
-OLD, NEW = b"old" * 3000, b"new" * 3000
-FILES = {"kept": OLD, "deleted": None, "replaced": NEW}
-"""What the cluster holds after `store` and `go_on`."""
-
-
-def play(drive, copies=3, mode="consistent"):
-    """Run a case on as many nodes as there are copies, and a spare one."""
-    simulate(Workload(drive, (), (), nodes=(copies,), copies=(copies,), spare=1, modes=(mode,)), 1)
-
-
-def objects(node):
-    return raw_rows(node.running, bytes((Table.OBJECT,)), bytes((Table.OBJECT + 1,)))
-
-
-def history(node):
-    return node.running.layout.history
-
-
-def slowed(run, number):
-    """Hold back every comparison with one node."""
-    everyone = range(len(run.cluster.nodes))
-    to, by = (
-        holding(run, "sync/digests", [number]),
-        holding(run, "sync/digests", everyone, [number]),
-    )
-    return losing(to, by)
-
-
-async def store(run):
-    for key in FILES:
-        await run.cluster.nodes[0].run(put, run.bucket, key, OLD)
-    await asyncio.sleep(5)
-
-
-async def go_on(run):
-    """Delete two files, and use one name again when their tombstones are gone."""
-    a = run.cluster.nodes[0]
-    for key in (b"deleted", b"replaced"):
-        await a.run(lambda node, key=key: node.objects.delete(run.bucket, key))
-    for _ in range(4):
-        await pass_days(run, 1.2)
-    assert not tombstones(a)
-    await a.run(put, run.bucket, "replaced", NEW, guard=ABSENT)
-
-
-async def check(run, *numbers):
-    for number in numbers:
-        node = run.cluster.nodes[number]
-        assert {key: await node.run(get_or_none, run.bucket, key) for key in FILES} == FILES
-
-
-async def replace_offline_node(run):
-    await asyncio.sleep(30)
-    await change(run, (0, 1, 3))
-    await skip(run, 0, allow=False)
-    await run.cluster.until(lambda: history(run.cluster.nodes[0]).floor == 2)
-
-
-async def troubles(operator, number):
-    found = await operator.ask(number, "ListClusterTroubles")
-    return [(one["kind"], [each["name"] for each in one["actions"]]) for one in found["troubles"]]
-
 
 # --- nodes that retire
 
@@ -177,43 +126,37 @@ def test_the_proof_of_a_handover_survives_a_power_cut(gets_role):
 # --- nodes that were removed while they were offline
 
 
-@pytest.mark.parametrize("role", [None, "before", "after"])
-@pytest.mark.parametrize("way", ["off", "cut off", "off during the change"])
-def test_a_removed_node_keeps_its_data_and_changes_nothing(way, role):
+WAYS = ["off", "cut off", "off during the change"]
+
+
+async def return_without_the_layout(run):
+    with losing(holding(run, LAYOUT, range(4))):  # The layout is the last thing that it learns.
+        await run.cluster.mend()
+        await asyncio.sleep(30)
+        with pytest.raises(Unavailable):
+            await run.cluster.nodes[2].run(get_or_none, run.bucket, "deleted")
+    await asyncio.sleep(30)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_removed_node_keeps_its_data_and_changes_nothing(way):
     async def drive(run):
         c, operator = run.cluster.nodes[2], Operator(run)
-        await store(run)
-        kept = objects(c), set(stored_blocks(c))
-        if way == "off during the change":
-            with slowed(run, 2):
-                await change(run, (0, 1, 3))
-                await acknowledged(run)
-                c.kill(power=True)
-            await fast_forward(330)
-        else:
-            c.kill(power=True) if way == "off" else run.cluster.isolate([2])
-            await replace_offline_node(run)
-        await go_on(run)
-        if role == "before":
-            await change(run, (0, 1, 2))
-        with losing(holding(run, LAYOUT, range(4))):  # The layout is the last thing that it learns.
-            await run.cluster.mend()
-            await asyncio.sleep(30)
-            with pytest.raises(Unavailable):
-                await c.run(get_or_none, run.bucket, "deleted")
-        await asyncio.sleep(30)
-        if role == "after":
-            await run.cluster.change_layout(0, (0, 1, 2))
+        kept = await remove_and_go_on(run, way)
+        await return_without_the_layout(run)
         await pass_days(run, 2)
-        advice = [("node_outdated", ["rescue_files", "start_empty"])]
-        assert await troubles(operator, 0) == advice
+        assert await troubles(operator, 0) == [("node_outdated", ["invite_again", "rescue_files"])]
         run.cluster.isolate([2])
         c.kill(power=True)
         await c.start()
-        assert await troubles(operator, 2) == advice
+        assert await troubles(operator, 2) == [
+            ("node_outdated", ["choose_way_out", "rescue_files"])
+        ]
         assert not c.running.workers.copy_check.is_cut_off(), "it would show its own copy"
         with pytest.raises(NodeOutdated):
             await c.run(lambda node: node.catalog.ensure_fresh())
+        with pytest.raises(NodeOutdated):
+            await run.cluster.change_layout(2, (0, 1, 2))
         run.cluster.network.heal()
         await pass_days(run, 2)
         await check(run, 0, 1, 3)
@@ -222,8 +165,7 @@ def test_a_removed_node_keeps_its_data_and_changes_nothing(way, role):
         await c.stop()
         run.cluster.empty(2)
         await run.cluster.mend()
-        if role is None:
-            await change(run, (0, 1, 2))
+        await change(run, (0, 1, 2))
         await settled(run)
         await asyncio.sleep(30)
         await check(run, 0, 1, 2)
@@ -232,22 +174,43 @@ def test_a_removed_node_keeps_its_data_and_changes_nothing(way, role):
     play(drive)
 
 
+@pytest.mark.parametrize("role", ["before", "after"])
+@pytest.mark.parametrize("way", WAYS)
+def test_a_role_brings_a_removed_node_back_and_its_old_rows_change_nothing(way, role):
+    async def drive(run):
+        c, operator = run.cluster.nodes[2], Operator(run)
+        _, old_blocks = await remove_and_go_on(run, way)
+        if role == "before":
+            await change(run, (0, 1, 2))
+        await return_without_the_layout(run)
+        if role == "after":
+            await run.cluster.change_layout(0, (0, 1, 2))
+            await asyncio.sleep(30)
+        await settled(run)
+        await pass_days(run, 2)
+        await fast_forward(1500)
+        await check(run, 0, 1, 2)
+        assert len(objects(c)) == 2 and old_blocks <= set(stored_blocks(c))
+        assert await troubles(operator, 0) == [("rows_set_aside", ["review_set_aside"])]
+        assert await set_aside_files(c, run.bucket) == dict.fromkeys(FILES, OLD)
+
+    play(drive)
+
+
 def test_a_removed_node_whose_disk_fails_changes_nothing():
     async def drive(run):
         c = run.cluster.nodes[2]
-        await store(run)
-        run.cluster.isolate([2])
-        await replace_offline_node(run)
-        await go_on(run)
+        await remove_and_go_on(run, "cut off")
         await change(run, (0, 1, 2))
         c.files.fail_if(lambda call, path: errno.ENOSPC * (call == "write"))
         run.cluster.network.heal()
         await asyncio.sleep(60)
+        assert len(objects(c)) == 3
         c.kill(power=False)
         await run.cluster.mend()
         await asyncio.sleep(60)
-        await check(run, 0, 1, 3)
-        assert len(objects(c)) == 3
+        await check(run, 0, 1, 2)
+        assert await set_aside_files(c, run.bucket) == dict.fromkeys(FILES, OLD)
 
     play(drive)
 
@@ -262,12 +225,13 @@ def test_the_role_of_a_removed_node_can_be_taken_back_while_it_runs():
         await change(run, (0, 1, 2))
         await change(run, (0, 1, 3))
         await run.cluster.until(lambda: history(a).floor == 4)
-        assert await a.run(get_or_none, run.bucket, "kept") == OLD and len(objects(c)) == 3
+        assert await a.run(get_or_none, run.bucket, "kept") == OLD
 
     play(drive)
 
 
-def test_a_role_that_would_stop_all_writes_is_refused():
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_removed_node_gets_a_role_with_two_copies(is_running):
     async def drive(run):
         a, b, _ = run.cluster.nodes
         await store(run)
@@ -275,14 +239,14 @@ def test_a_role_that_would_stop_all_writes_is_refused():
         await change(run, (0, 2))
         await skip(run, 0, allow=True)
         await settled(run)
-        for _ in ("while it is off", "while it runs"):
-            with pytest.raises(InvalidArgument, match="would stop uploads"):
-                await run.cluster.change_layout(0, (0, 1))
+        if is_running:
             await run.cluster.mend()
             await asyncio.sleep(20)
-        with pytest.raises(NodeOutdated):
-            await run.cluster.change_layout(1, (0, 1))
-        assert history(a).current.number == 2
+        await run.cluster.change_layout(0, (0, 1))
+        await run.cluster.mend()
+        await run.cluster.until(lambda: history(a).floor == 3)
+        await a.run(put, run.bucket, "new", NEW)
+        assert await b.run(get_or_none, run.bucket, "new") == NEW
 
     play(drive, copies=2)
 

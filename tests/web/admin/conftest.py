@@ -149,12 +149,17 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         yield node
 
 
+def _membership(workers, layout, state, features, metadata_dir):
+    gossip = LayoutGossip(layout, Cluster.without_peers(HERE))
+    set_aside = SetAsideRows(LocalFiles(), metadata_dir, None)
+    return NodeMembership(workers, gossip, state, features, set_aside, None, None)
+
+
 @contextlib.asynccontextmanager
 async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     files, entropy = LocalFiles(), SystemEntropy()
     disk = await TablesOnDisk.open(tmp_path / "meta")
-    tables = disk.tables
-    state = NodeState(disk.replica, disk.clock)
+    tables, state = disk.tables, NodeState(disk.replica, disk.clock)
     directories = [DataDirectory(str(tmp_path / "data"))]
     block_files = await open_packed(
         files, directories, disk.replica, state, disk.clock, entropy, BlockOptions()
@@ -193,10 +198,8 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     )
     disk.store.has_unaccepted_loss = lambda: record.unaccepted is not None
     features = FeatureGate(layout, NoPeers(), state, lambda _: False)
-    gossip = LayoutGossip(layout, Cluster.without_peers(HERE))
-    set_aside = SetAsideRows(files, meta, None)
     context = AdminContext(
-        membership=NodeMembership(workers, gossip, state, features, set_aside, None, None),
+        membership=_membership(workers, layout, state, features, meta),
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
         catalog=catalog,

@@ -19,6 +19,7 @@ from typing import Final
 
 from blake3 import blake3
 
+from garage_lite.core.cluster.layout.older_releases import may_still_serve, must_withhold
 from garage_lite.core.cluster.layout.state import ClusterLayout, split_error
 from garage_lite.core.errors import (
     GarageLiteError,
@@ -30,7 +31,6 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.history import LayoutHistory
-from garage_lite.core.layout.older_releases import may_still_serve, must_withhold
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.tasks import cancel_and_wait

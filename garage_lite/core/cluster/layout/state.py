@@ -413,11 +413,7 @@ class ClusterLayout:
                 )
                 raise InvalidArgument(coded("layout.older_node", text, node=node.hex()[:16]))
         for node in sorted(planned.roles.keys() & self.forked_peers.keys()):
-            text = (
-                "Node {node} serves files in a separate cluster, so it can't have a role here."
-                " Remove it from the layout, or let its owner choose “Join again”."
-            )
-            raise InvalidArgument(coded("layout.other_group", text, node=node.hex()[:16]))
+            raise InvalidArgument(f"Node {node.hex()[:16]}: {self.forked_peers[node]}")
 
     async def _needs_update(self, node: NodeId) -> bool:
         """Return whether a node without a role runs an older release, and may have old rows."""

@@ -81,7 +81,7 @@ async def reset_if_requested(
     then starts as it was. A later failure is raised, and the next start continues.
     """
     request = stored_request(state)
-    if request is None or request.step is JoinStep.TAKE_ROLE:
+    if request is None or request.step is JoinStep.TAKE_ROLE or store.is_read_only:
         return None
     if request.step is JoinStep.SET_ROWS_ASIDE:
         try:

@@ -110,12 +110,16 @@ async def test_an_invitation_is_good_for_one_node_until_it_expires() -> None:
     assert again.network_keys() == []
 
 
-async def test_the_removed_can_not_join_again() -> None:
+async def test_only_an_unused_invitation_lifts_a_ban() -> None:
     here = await admission(Kept())
+    used, unused = [network_key((await here.invite([HERE], 60)).secret) for _ in range(2)]
+    await here.redeem(used, JOINER.node)
     await here.remove(JOINER.node)
-    invitation = await here.invite([HERE], 60)
     with pytest.raises(Removed):
-        await here.redeem(network_key(invitation.secret), JOINER.node)
+        await here.redeem(used, JOINER.node)
+    assert not here.admits(JOINER.node)
+    await here.redeem(unused, JOINER.node)
+    assert here.admits(JOINER.node)
 
 
 async def test_two_race_for_one_invitation() -> None:

@@ -1,0 +1,114 @@
+"""Tests bans, invitations and the commands of a removed node, on real nodes."""
+
+import pytest
+from botocore.exceptions import ClientError
+
+from tests.cluster.agreement import is_layout_stable
+from tests.cluster.clients import boto_client
+from tests.cluster.processes import process_cluster
+from tests.cluster.splits import CONTENT, files, remove_the_others, state, troubles
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with process_cluster(tmp_path) as cluster:
+        for node in cluster.nodes:
+            node.configure(copies='"auto"')
+        cluster.start()
+        client = boto_client(cluster.nodes[0], cluster.key)
+        client.create_bucket(Bucket="photos")
+        client.put_object(Bucket="photos", Key="before", Body=CONTENT)
+        cluster.settle()
+        yield cluster
+
+
+def upload(cluster, node, key):
+    boto_client(node, cluster.key).put_object(Bucket="photos", Key=key, Body=key.encode() * 9000)
+
+
+@pytest.mark.parametrize("bans", [1, 2])
+def test_the_bans_of_one_owner_do_not_stop_the_others_and_an_invitation_ends_the_split(
+    cluster, bans
+):
+    a, b, c = cluster.nodes
+    remove_the_others(cluster, a)
+    for node in (b, c)[:bans]:
+        a.asked("RemoveClusterNode", {"id": node.id()})
+    upload(cluster, a, "a")
+    for node in (b, c):
+        node.start()
+    cluster.until(lambda: [state(node) for node in cluster.nodes] == ["split"] * 3)
+    upload(cluster, b, "b")
+    assert [set(files(cluster, node)) for node in (b, c)] == [{"before", "b"}] * 2
+    cluster.until(lambda: all("cluster_split" in troubles(node) for node in cluster.nodes))
+
+    preview = b.asked("PreviewLostNodeRemoval")
+    b.asked("RemoveLostNodes", {"nodes": [a.id()], "verdict": preview["verdict"]})
+    cluster.until(lambda: is_layout_stable(b) and is_layout_stable(c))
+    b.asked("RemoveClusterNode", {"id": a.id()})
+    with pytest.raises(AssertionError, match="own group"):
+        a.cli("node", "join-again", "--yes", a.asked("InviteClusterNode", {})["joinString"])
+    process = a.process.pid
+    a.cli("node", "join-again", "--yes", c.asked("InviteClusterNode", {})["joinString"])
+    cluster.until(lambda: len(b.asked("GetClusterLayout")["roles"]) == 3)
+    cluster.until_connected()
+    cluster.settle()
+    assert a.process.pid == process and set(files(cluster, a)) == {"before", "b"}
+
+    (rows,) = a.asked("GetNodeMembership")["setAside"]
+    assert rows["name"] in a.cli("node", "membership")
+    with pytest.raises(AssertionError, match="--yes"):
+        a.cli("node", "delete-set-aside", rows["name"])
+    out = a.directory / "out"
+    a.cli("export", "photos", str(out), "--metadata-dir", rows["path"], "--data-dir", data_of(a))
+    assert (out / "a").read_bytes() == b"a" * 9000
+    a.cli("node", "delete-set-aside", "--yes", rows["name"])
+    cluster.until(lambda: [troubles(node) for node in cluster.nodes] == [[]] * 3)
+
+
+def data_of(node):
+    return str(node.directory / "data")
+
+
+def test_a_banned_node_serves_nothing_until_its_owner_goes_on_alone(cluster, tmp_path):
+    a, b, c = cluster.nodes
+    a.asked("RemoveClusterNode", {"id": c.id()})
+    cluster.until(lambda: state(c) == "banned")
+    with pytest.raises(ClientError, match="removed from the cluster"):
+        files(cluster, c)
+    with pytest.raises(AssertionError, match="removed from the cluster"):
+        c.asked("InviteClusterNode", {})
+    with pytest.raises(AssertionError, match="does not have this choice"):
+        a.cli("node", "go-on-alone", "--yes")
+
+    (tmp_path / "other").mkdir()
+    with process_cluster(tmp_path / "other", count=1, copies=1) as other:
+        other.nodes[0].machine = c.machine  # It must be within reach of the banned node.
+        other.nodes[0].configure(**dict.fromkeys(("host", "bind"), c.machine.host))
+        other.nodes[0].configure(public=f"{c.machine.host}:{other.nodes[0].rpc_port}")
+        other.start()
+        invitation = other.nodes[0].asked("InviteClusterNode", {})["joinString"]
+        with pytest.raises(AssertionError, match="another secret"):
+            c.asked("JoinClusterAgain", {"invitation": invitation})
+        assert not other.nodes[0].asked("ListClusterInvitations")[0]["joinedBy"]
+
+    with pytest.raises(AssertionError, match="--yes"):
+        c.cli("node", "go-on-alone")
+    assert "It lists 1 file, and lacks the content of 0" in c.cli("node", "go-on-alone", "--yes")
+    upload(cluster, c, "c")
+    assert state(c) == "alone" and set(files(cluster, c)) == {"before", "c"}
+    a.asked("AdmitClusterNode", {"id": c.id()})
+    (result,) = a.asked("ConnectClusterNodes", [f"{c.id()}@{c.settings['public']}"])
+    assert "removed" in result["error"]
+    assert set(files(cluster, b)) == {"before"}
+
+
+def test_an_invitation_lifts_the_ban_of_a_node_that_still_has_its_role(cluster):
+    a, _, c = cluster.nodes
+    a.asked("RemoveClusterNode", {"id": c.id()})
+    cluster.until(lambda: state(c) == "banned")
+    upload(cluster, a, "a")
+    c.asked("JoinClusterAgain", {"invitation": a.asked("InviteClusterNode", {})["joinString"]})
+    cluster.until(lambda: state(c) == "member")
+    found = c.asked("GetNodeMembership")
+    assert not found["setAside"] and set(files(cluster, c)) == {"before", "a"}
