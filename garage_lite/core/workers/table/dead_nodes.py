@@ -16,8 +16,8 @@ cannot decide them while most replicas are down. This worker decides them among 
 are left. It uses the ordinary Paxos endpoints, so those replicas need not know of the request.
 
     layout/links: nil -> [node, ..., [node, ...]]
-                  the nodes to which the receiver has a link, and those that its recovery waits
-                  for. Releases up to 0.3.0 neither send nor read the inner list.
+                  the nodes of its group to which the receiver has a link, and those that its
+                  recovery waits for. Releases up to 0.3.0 neither send nor read the inner list.
     stored request = [1, layout version, [node, ...]]
 """
 
@@ -211,7 +211,8 @@ class DeadNodeWorker:
         return reply.payload if isinstance(reply.payload, list) else []
 
     async def _on_links(self, request: RpcRequest) -> list[Any]:
-        return [*sorted(self._cluster.peers.connected()), sorted(self._recovering.awaited())]
+        linked = set(self._cluster.peers.connected()).difference(self._layout.forked_peers)
+        return [*sorted(linked), sorted(self._recovering.awaited())]
 
     # --- handovers
 
