@@ -23,6 +23,8 @@ uses `join` and `restore`.
     restore           restores a node's identity from its recovery kit
     card_copy         keeps a copy of the card's settings on the node's disk
     old_disk          continues a node from its disk with a new card
+    old_data          tracks the data that "Set up again" sets aside, and deletes it on request
+    old_folders       moves, measures and deletes its folders
     known_disks       mounts the node's disks that this card has never mounted
     backup_search     finds backups on the machine's disks
     backup_restore    restores a backup for the wizard

@@ -28,7 +28,8 @@ METADATA: Final = "meta"
 DATA: Final = "data"
 MOVING: Final = "moving"
 """Where earlier releases leave the copy of a node whose move was interrupted."""
-_SET_ASIDE: Final = ".old-node-"
+SET_ASIDE: Final = ".old-node-"
+"""Part of the name of a folder that "Set up again" has set aside."""
 _PROBE_NAME: Final = "garage-lite-trial"
 _PROBE_BYTES: Final = 4 * MIB
 _PROBE_WRITES: Final = 16
@@ -40,13 +41,6 @@ _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 def own_storage(own_directory: str) -> str:
     """Return the folder that an appliance offers on its system disk."""
     return f"{own_directory}/storage"
-
-
-def set_aside(files: Files, directory: str, node: str) -> None:
-    """Rename a stopped node's directory, unless its disk is missing. Raises OSError."""
-    if files.exists(directory):
-        files.rename(directory, f"{directory}{_SET_ASIDE}{node[:16]}")
-        files.sync_directory(directory.rpartition("/")[0] or "/")
 
 
 def suggest_locations(files: Files, own_directory: str) -> list[DataLocation]:
@@ -173,7 +167,7 @@ def _owner(files: Files, path: str) -> str:
 def _has_other_files(names: list[str]) -> bool:
     """Return whether somebody keeps files here. A node's files must not be mixed with them."""
     own = {f"{METADATA}/", f"{DATA}/", f"{MOVING}/", _PROBE_NAME}
-    return not all(name in own or _SET_ASIDE in name or is_system_entry(name) for name in names)
+    return not all(name in own or SET_ASIDE in name or is_system_entry(name) for name in names)
 
 
 def _is_below(path: str, directory: str) -> bool:

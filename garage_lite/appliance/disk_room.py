@@ -42,7 +42,7 @@ def check_room(
         if not disk_plan.is_copied(host, plan):
             needed += MetadataCopy(host, plan, paths).needed_bytes()
     if plan.data and not plan.is_missing:
-        needed += _stored_bytes(files, plan.data)
+        needed += stored_bytes(files, plan.data)
     elif plan.data and not force:
         with suppress(OSError, NodeError):  # The node's job reports a disk that fills up.
             has_peers = read_settings(text).get("replication_factor", 1) != 1
@@ -56,7 +56,7 @@ def check_room(
         raise DoubtfulTarget(error.message) if free >= needed + kept else error
 
 
-def _stored_bytes(files: Files, data: str) -> int:
+def stored_bytes(files: Files, data: str) -> int:
     """Add up the packs, and estimate the block files of old releases from the first folders."""
     packed = size = count = 0
     with suppress(OSError):  # The node finds out what can't be read.

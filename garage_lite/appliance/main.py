@@ -5,6 +5,7 @@
     <directory>/garage.toml                 the node's configuration, written by the wizard
     <directory>/offline-job.json            a requested repair (offline_jobs.py)
     <directory>/disk-job.json               the replacement or removal of a disk (disk_job.py)
+    <directory>/old-data.json               the set-aside data of earlier nodes (old_data.py)
 
 The console's ports stay open and unchanged for the lifetime of the process. If the node fails to
 start or its disk is missing, the console shows the error.
@@ -32,15 +33,16 @@ from garage_lite.appliance.data_locations import (
     DATA,
     METADATA,
     probe_location,
-    set_aside,
     suggest_locations,
 )
 from garage_lite.appliance.disk_job import DiskJobRunner
+from garage_lite.appliance.disk_plan import directories
 from garage_lite.appliance.disk_watch import DiskWatch
 from garage_lite.appliance.join import join_cluster
 from garage_lite.appliance.known_disks import keep_mounting
 from garage_lite.appliance.mdns import advertising_mdns
 from garage_lite.appliance.offline_jobs import JobRunner
+from garage_lite.appliance.old_data import OldDataKeeper
 from garage_lite.appliance.outages import Phase
 from garage_lite.appliance.remounts import Remounts
 from garage_lite.appliance.restore import restore_node
@@ -94,6 +96,7 @@ from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
 from garage_lite.web.admin.api import NodeCall, Response
+from garage_lite.web.admin.handlers.old_data import OLD_DATA_DATES
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
@@ -203,6 +206,7 @@ async def _serve(
         await _open_console(stop, console_listeners, options.console)
         await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
         appliance = Appliance(options, console_listeners, notifier, stopping.restart, alerts)
+        await appliance.load_old_data()
         alerts.status = appliance.status
         console.machine = appliance
         stop.push_async_callback(appliance.stop)
@@ -228,6 +232,7 @@ async def _serve(
         await stop.enter_async_context(in_background(appliance.restart_node_to_join()))
         await stop.enter_async_context(in_background(appliance.update_mounts()))
         await stop.enter_async_context(in_background(appliance.remounts.run()))
+        await stop.enter_async_context(in_background(appliance.old_data.run()))
         await stop.enter_async_context(appliance.disk_jobs.running())
         await stop.enter_async_context(in_background(appliance.jobs.follow_move()))
         await stopping.wait()
@@ -288,6 +293,10 @@ class Appliance:
         self.remounts = Remounts(
             self._files, options.directory, SystemClock(), privileged, self, alerts.tell
         )
+        self.old_data = OldDataKeeper(
+            self._files, SystemClock(), options.directory, self._directories_in_use
+        )
+        console_listeners.console.services.add(OLD_DATA_DATES, self.old_data.dates)
 
     @property
     def node(self) -> Node | None:
@@ -298,9 +307,11 @@ class Appliance:
         return self._is_held_by_job or self.restorer.progress is not None
 
     def has_job(self) -> bool:
-        """Return whether a restore, a repair, a disk's replacement or its check is running."""
+        """Return whether a restore, a repair, a disk's replacement or its check is running, or
+        the deletion of old data."""
         is_moving = self.disk_jobs.job is not None and self.disk_jobs.job.is_running
-        return self.is_working_offline or is_moving or bool(self.remounts.tasks)
+        uses_disk = is_moving or bool(self.remounts.tasks) or self.old_data.is_deleting
+        return self.is_working_offline or uses_disk
 
     def restart_now(self) -> bool:
         if self._notifier.is_supervised:
@@ -364,13 +375,19 @@ class Appliance:
             await self._node.metadata.is_alive()
 
     async def locations(self) -> list[DataLocation]:
-        return await asyncio.to_thread(suggest_locations, self._files, self._options.directory)
+        suggest = partial(suggest_locations, self._files, self._options.directory)
+        await self.old_data.refresh(each.path for each in await asyncio.to_thread(suggest))
+        # That may have set aside what a returned disk still had of an earlier node.
+        places = await asyncio.to_thread(suggest)
+        return [await self.old_data.with_old_bytes(each) for each in places]
 
     async def probe(self, path: str) -> DataLocation:
         await self.disk_jobs.mark_old_metadata(path)
-        return await asyncio.to_thread(
+        await self.old_data.refresh([path])
+        place = await asyncio.to_thread(
             probe_location, self._files, path, self._entropy, SystemClock()
         )
+        return await self.old_data.with_old_bytes(place)
 
     async def why_unwatched(self, path: str) -> str:
         return await why_unwatched(self._files, self._privileged, path)
@@ -435,19 +452,48 @@ class Appliance:
     async def abandon_node(self) -> None:
         node = self._node  # One that starts during the wait below may have files.
         await self.disk_jobs.cancel()
-        async with self._lock:
+        async with self._lock, contextlib.AsyncExitStack() as afterwards:
+            if node is not None:
+                data_dirs = {d.path: d.id.hex() for d in node.workers.store.files.directories}
+                metadata_dir, id = node.config.metadata_dir, node.key.node.hex()
+                setting_aside = self.old_data.setting_aside(id, metadata_dir, data_dirs)
+                await afterwards.enter_async_context(setting_aside)
             progress = self._console_listeners.console.progress
             assert progress is not None
             await self.stop()
             await progress.advance(WizardEvent.GIVEN_UP)
-            if self._files.exists(self._config_path):
-                write_errors(self._files, self._options.directory, {})
-                self._files.rename(self._config_path, f"{self._config_path}.old")
-                await asyncio.to_thread(self._files.sync_directory, self._options.directory)
+            await asyncio.to_thread(self._move_config_aside)
             self.failure = ""
-            if node is not None:
-                for path in (*(d.path for d in node.config.data_dir), node.config.metadata_dir):
-                    await asyncio.to_thread(set_aside, self._files, path, node.key.node.hex())
+
+    def _move_config_aside(self) -> None:
+        if self._files.exists(self._config_path):
+            write_errors(self._files, self._options.directory, {})
+            self._files.rename(self._config_path, f"{self._config_path}.old")
+            self._files.sync_directory(self._options.directory)
+
+    async def load_old_data(self) -> None:
+        """Also finish `abandon_node` if a power cut came after the wizard was restarted."""
+        await self.old_data.load()
+        progress = self._console_listeners.console.progress
+        if progress is None or progress.state is not WizardState.CLAIMED:
+            return
+        try:
+            configured = await asyncio.to_thread(self._directories_in_use)
+            if configured and self.old_data.is_pending(configured[0]):
+                await asyncio.to_thread(self._move_config_aside)
+        except (ConfigError, OSError) as error:
+            log.error("%s can't be checked or moved aside: %s", CONFIG_NAME, error)
+
+    def _directories_in_use(self) -> list[str]:
+        """Return the directories in garage.toml, the metadata's first, and those of the running
+        node. This blocks. Raises ConfigError or OSError."""
+        found = []
+        if text := self.settings.read():
+            metadata_dir, data_dirs = directories(text)
+            found += [metadata_dir, *(each.path for each in data_dirs)]
+        if (node := self._node) is not None:
+            found += [node.config.metadata_dir, *(each.path for each in node.config.data_dir)]
+        return found
 
     async def set_up(self, plan: SetupPlan) -> ContinuedNode | None:
         async with self._lock:

@@ -61,6 +61,7 @@ from garage_lite.web.admin.handlers.accounts import CONSOLE_URL
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
 from garage_lite.web.admin.handlers.former_nodes import share_settled_nodes
 from garage_lite.web.admin.handlers.health_probes import with_node_names
+from garage_lite.web.admin.handlers.old_data import OLD_DATA_DATES
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.operations import bound_operations
 from garage_lite.web.admin.protocol.context import (
@@ -123,7 +124,7 @@ async def open_listeners(
     https = Lazy(partial(_start_https, node, s3, console_listeners, opened))
     imports, mirrors = add_imports(node, admin, console.privileged), lazy_mirrors(node, mesh, admin)
     _add_services(admin, backups, https, mirrors)
-    admin.services.add(CONSOLE_URL, console_listeners.url)
+    _add_console_services(admin, console_listeners)
     folder_jobs = add_folder_jobs(node, admin, s3, console.audit)
     add_node_admins(admin, console.account)
     alerts = await add_alerts(node, admin, dispatcher)
@@ -171,6 +172,12 @@ async def open_listeners(
         _start_port_mapping(stop, admin)
         await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
         yield
+
+
+def _add_console_services(admin: AdminContext, console_listeners: ConsoleListeners) -> None:
+    admin.services.add(CONSOLE_URL, console_listeners.url)
+    if old_data_dates := console_listeners.console.services.find(OLD_DATA_DATES):
+        admin.services.add(OLD_DATA_DATES, old_data_dates)
 
 
 def _add_services(

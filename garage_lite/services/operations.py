@@ -53,6 +53,7 @@ _MODULES: Final = (
     "web.admin.handlers.node",
     "web.admin.handlers.object_lock",
     "web.admin.handlers.objects",
+    "web.admin.handlers.old_data",
     "web.admin.handlers.peers",
     "web.admin.handlers.presets",
     "web.admin.handlers.recovery_kits",

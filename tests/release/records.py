@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, get_args, get_origin, get_type_hints
 import msgpack
 
 from garage_lite.appliance.offline_jobs import OfflineRequest
+from garage_lite.appliance.old_data import OldDataRecord
 from garage_lite.appliance.remounts import CheckHistory
 from garage_lite.core.block.scrub import ScrubGaps, ScrubState
 from garage_lite.core.block.walk import BlockWalk
@@ -97,6 +98,7 @@ RECORDS = {
     "friend": _listed(friends.Friend, friends.encode, friends.decode),
     "friend's copy": _json(CopyReport),
     "offline job": _json(OfflineRequest),
+    "old data": _json(OldDataRecord),
     "disk job": Stored(
         DiskJob, lambda job: dumps(job.pack()), lambda data: DiskJob.from_stored(loads(data))
     ),

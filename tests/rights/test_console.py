@@ -277,6 +277,7 @@ async def test_these_routes_need_the_password(tmp_path):
     machine = {"disk_jobs": SimpleNamespace(job=job, plan=plan, describe=plan)}
     machine |= {"locations": AsyncMock(return_value=[]), "has_job": lambda: False}
     machine["settings"] = AsyncMock()
+    machine["old_data"] = SimpleNamespace(refresh=AsyncMock(return_value=[]), is_deleting=False)
     used = HostDisk("sda", "sda", "", 10**12, "usb", "full", "ext4", "", None)
     async with running_box(tmp_path) as box:  # Only an empty box offers to start again.
         files = f"/api/objects/{(await box.do('CreateBucket', globalAlias='empty'))['id']}"

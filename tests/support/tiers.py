@@ -61,6 +61,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_catch_up.py",
         "tests/sim/cases/test_file_index.py",
         "tests/sim/cases/test_first_copy.py",
+        "tests/sim/cases/test_former_nodes.py",
         "tests/sim/cases/test_forwarding.py",
         "tests/sim/cases/test_healing.py",
         "tests/sim/cases/test_rebuild.py",
@@ -131,6 +132,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     "applications": ("tests/clients",),
     "medium": (
         "tests/appliance/test_mdns.py",
+        "tests/appliance/test_old_data.py",
         "tests/cli/test_accounts.py",
         "tests/cli/test_protection.py",
         "tests/cli/test_server.py",

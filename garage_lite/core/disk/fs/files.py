@@ -243,6 +243,15 @@ def real_path(path: str) -> str:
     return os.path.realpath(path)
 
 
+def is_link(path: str) -> bool:
+    return os.path.islink(path)
+
+
+def changed_ms(path: str) -> int:
+    """Return when an entry was last changed or renamed. Raises OSError."""
+    return os.lstat(path).st_ctime_ns // 1_000_000
+
+
 def open_below(folder: str) -> list[str]:
     """Return what this process has open in a folder without links, where /proc tells that.
 

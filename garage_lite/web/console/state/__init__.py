@@ -10,4 +10,5 @@ updates           interface of the service that installs updates
 wizard_state      the setup wizard's saved progress
 machine           interface through which the wizard sets up the machine
 disk_job          the replacement or removal of an appliance's disk
+old_data          the data that "Set up again" has set aside
 """

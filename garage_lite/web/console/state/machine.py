@@ -17,6 +17,7 @@ from garage_lite.core.records import stored
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.web.console.state.disk_job import DiskJobs
+from garage_lite.web.console.state.old_data import OldData
 
 GIB = 2**30
 
@@ -48,6 +49,13 @@ class DataLocation:
     """The measured write speed in bytes per second, or 0 if it was not measured."""
     unsafe_file_system: str = ""
     """The name of the file system if it has no journal, or ""."""
+    old_bytes: int = 0
+    """What the set-aside data of earlier nodes uses of the disk."""
+
+    @property
+    def usable_bytes(self) -> int:
+        """The space that a new node has once the set-aside data is deleted."""
+        return self.free_bytes + self.old_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -302,7 +310,7 @@ class Machine(Protocol):
         """Move the node's configuration aside, and restart the wizard. Raises OSError.
 
         The data of a node that does not start is left in place. A running node is stopped, and its
-        directories are renamed, so that a new node can use its disks.
+        directories are set aside, so that a new node can use its disks.
         """
         ...
 
@@ -327,6 +335,9 @@ class Machine(Protocol):
 
     @property
     def disk_jobs(self) -> DiskJobs: ...
+
+    @property
+    def old_data(self) -> OldData: ...
 
     @property
     def restorer(self) -> Restorer: ...

@@ -116,21 +116,27 @@ def pause_notice(ctx: RequestContext, seconds: int) -> str:
     return notice(text, "bad", f' data-wait="{seconds}"')
 
 
-def field(name: str, label: str, attributes: str = "", *, hint: str = "", wrong: str = "") -> str:
-    """Return a labelled input. `attributes` is markup; the other arguments are plain text."""
+def field(
+    name: str, label: str, attributes: str = "", *, hint: str = "", wrong: str = "", id: str = ""
+) -> str:
+    """Return a labelled input. `attributes` is markup; the other arguments are plain text.
+
+    `id` is needed only if the page has several inputs with this name.
+    """
+    id = id or name
     text, described = "", []
     if hint:
-        text += f'<p class="hint" id="{name}-hint">{escape(hint)}</p>'
-        described.append(f"{name}-hint")
+        text += f'<p class="hint" id="{id}-hint">{escape(hint)}</p>'
+        described.append(f"{id}-hint")
     if wrong:
-        text += f'<p class="error" role="alert" id="{name}-error">{escape(wrong)}</p>'
-        described.append(f"{name}-error")
+        text += f'<p class="error" role="alert" id="{id}-error">{escape(wrong)}</p>'
+        described.append(f"{id}-error")
         attributes += ' aria-invalid="true" autofocus'
     if described:
         attributes += f' aria-describedby="{" ".join(described)}"'
     return (
-        f'<div class="field"><label for="{name}">{escape(label)}</label>'
-        f'<div class="with-button"><input id="{name}" name="{name}" {attributes}></div>'
+        f'<div class="field"><label for="{id}">{escape(label)}</label>'
+        f'<div class="with-button"><input id="{id}" name="{name}" {attributes}></div>'
         f"{text}</div>"
     )
 

@@ -5,7 +5,8 @@ claim             step 1: setup code and password
 storage           step 2: data directory and capacity; by default, starts the node
 disks             whole disks as options in step 2
 add_disk          adds a data disk to a node that is set up
-offline_jobs      repairs such a node's files, or sets an empty one up again
+offline_jobs      repairs such a node's files, or sets an empty or removed one up again
+old_data          shows and deletes the data that this has set aside
 replace_disk      replaces or removes one of its disks
 cluster           on request, after step 2: create, join or restore
 old_disk          continues the node on the chosen disk, instead of the further steps

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from html import escape
 from typing import Final
@@ -13,6 +14,7 @@ from garage_lite.core.health.disks import DiskState
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.handlers.unused_disks import disk_advice
 from garage_lite.web.console.state.context import RequestContext, Route
+from garage_lite.web.console.state.machine import DataLocation
 from garage_lite.web.console.state.page import (
     button,
     disk_error_text,
@@ -20,7 +22,22 @@ from garage_lite.web.console.state.page import (
     not_saved_text,
     notice,
 )
-from garage_lite.web.console.wizard import disks
+from garage_lite.web.console.wizard import disks, storage
+
+_MOUNTED_DISK: Final = re.compile(rf".*/disk-[0-9a-f]{{8}}/{disks.FOLDER}")
+
+
+async def _leftover_disks(ctx: RequestContext) -> dict[str, DataLocation]:
+    """Return, by path, the data disks of an earlier node of this machine. They stay mounted for
+    their set-aside data, so the privileged service does not offer them."""
+    used = await ctx.machine.settings.data_directories()
+    return {
+        place.path: place
+        for place in await ctx.machine.locations()
+        if _MOUNTED_DISK.fullmatch(place.path)
+        and not place.existing_node
+        and not any(path.startswith(f"{place.path}/") for path in used)
+    }
 
 
 def _states(ctx: RequestContext) -> Callable[[str], DiskState]:
@@ -35,10 +52,11 @@ def _states(ctx: RequestContext) -> Callable[[str], DiskState]:
 async def add_disk(ctx: RequestContext) -> web.StreamResponse:
     machine, fields = ctx.appliance, await ctx.form()
     choice = fields.get("place", "")
-    if not choice.startswith(disks.CHOICE):
+    is_mounted = not choice.startswith(disks.CHOICE)
+    if is_mounted and choice not in await _leftover_disks(ctx):
         return await _disks_page(ctx, ctx.t("machine.disk_choose"))
     try:
-        path = await disks.prepare_disk(ctx, choice, fields)
+        path = choice if is_mounted else await disks.prepare_disk(ctx, choice, fields)
     except Refused as refused:
         is_backup = refused.code == disks.HOLDS_BACKUP
         return await _disks_page(ctx, disk_error_text(ctx, refused), choice, is_backup)
@@ -64,6 +82,9 @@ async def _disks_page(
         disks.tile(ctx, disk, disks.CHOICE + disk.id == picked, holds_backup)
         for disk in disks.usable_disks(disks.with_erasing(await disks.list_disks(ctx) or []))
     )
+    if ctx.console.machine is not None:
+        for path, place in (await _leftover_disks(ctx)).items():
+            tiles += storage.tile(ctx, place, path == picked, None)
     form = (
         '<form class="card stack wide" method="post" action="/disks"><fieldset class="stack">'
         f"<legend>{escape(t('machine.disk_choose'))}</legend>{tiles}</fieldset>"

@@ -12,6 +12,7 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.layout.membership import Membership, MembershipEvent, choices
 from garage_lite.core.limits import GIB
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.web.admin.handlers.statistics import stored_totals
@@ -31,6 +32,10 @@ from garage_lite.web.console.state.page import (
 PAGE: Final = "/maintenance"
 _REFRESH_SECONDS: Final = 2
 _GOOD_RESULTS: Final = frozenset({"sound", "repaired"})
+_LEAVING_WARNINGS: Final = {
+    Membership.RETIRING: "setup.again_retiring",
+    Membership.SPLIT: "setup.again_split",
+}
 
 
 def set_up_machine(ctx: RequestContext) -> Machine:
@@ -39,9 +44,9 @@ def set_up_machine(ctx: RequestContext) -> Machine:
     return machine if machine is not None and machine.failure else ctx.appliance
 
 
-def password_field(ctx: RequestContext) -> str:
+def password_field(ctx: RequestContext, id: str = "") -> str:
     attributes = 'type="password" required autocomplete="current-password"'
-    return field("password", ctx.t("settings.password"), attributes)
+    return field("password", ctx.t("settings.password"), attributes, id=id)
 
 
 async def password_problem(ctx: RequestContext, fields: Mapping[str, str]) -> str:
@@ -131,36 +136,68 @@ def _result(ctx: RequestContext, job: OfflineJob) -> str:
 
 
 async def start_over(ctx: RequestContext) -> web.StreamResponse:
-    """Restart the wizard for a running node that is alone and has no files."""
+    """Restart the wizard for a running node that has no place in a cluster, or is alone and has
+    no files."""
     machine, t, wrong = ctx.appliance, ctx.t, ""
+    fields: Mapping[str, str] = {}
     if is_sent := ctx.request.method == "POST":
-        wrong = await password_problem(ctx, await ctx.form())
-    if obstacle := await _obstacle_to_starting_over(ctx):
+        fields = await ctx.form()
+        wrong = await password_problem(ctx, fields)
+    state = ctx.node.admin.membership.state
+    if fields.get("state", state.value) != state.value:  # The owner has read other warnings.
+        wrong = wrong or t("setup.again_changed")
+    is_leaving = MembershipEvent.SET_UP_AGAIN in choices(state)
+    if obstacle := await _obstacle_to_starting_over(ctx, is_leaving=is_leaving):
         body = notice(obstacle, "warn")
     elif is_sent and not wrong:
+        data_dirs = await machine.settings.data_directories()
         await machine.abandon_node()
+        if is_leaving:  # An empty box, in contrast, may start over because of a wrong disk.
+            await ctx.progress.save_drafts(previous=_wizard_folder(data_dirs))
         return see_other("/")
     else:
+        intro = _leaving_intro(ctx, state) if is_leaving else _paragraphs(ctx, "again_intro")
         body = (
-            f"<p>{escape(t('setup.again_intro'))}</p>{notice(wrong, 'bad') if wrong else ''}"
-            '<form class="card stack wide" method="post">'
-            f"{password_field(ctx)}{button(t('setup.again'), 'danger')}</form>"
+            f"{intro}{notice(wrong, 'bad') if wrong else ''}"
+            f'<form class="card stack wide" method="post">{password_field(ctx)}'
+            f'<input type="hidden" name="state" value="{state.value}">'
+            f"{button(t('setup.again'), 'danger')}</form>"
         )
     body += f'<p><a href="/">{escape(t("job.back"))}</a></p>'
     status = 400 if is_sent else 200
     return document(ctx, t("setup.again"), body, status=status, back=ctx.request.path)
 
 
-async def _obstacle_to_starting_over(ctx: RequestContext) -> str:
+def _wizard_folder(data_dirs: list[str]) -> str:
+    """Return the folder that was chosen in the wizard, or "" if garage.toml has none."""
+    return next((path.removesuffix("/data") for path in data_dirs if path.endswith("/data")), "")
+
+
+def _leaving_intro(ctx: RequestContext, state: Membership) -> str:
+    warning = _LEAVING_WARNINGS.get(state)
+    return (
+        (notice(ctx.t(warning), "warn") if warning else "")
+        + _paragraphs(ctx, "again_new")
+        + notice(ctx.t("setup.again_unreachable"), "warn")
+        + _paragraphs(ctx, "again_kept", "again_ends")
+    )
+
+
+def _paragraphs(ctx: RequestContext, *names: str) -> str:
+    return "".join(f"<p>{escape(ctx.t(f'setup.{name}'))}</p>" for name in names)
+
+
+async def _obstacle_to_starting_over(ctx: RequestContext, *, is_leaving: bool) -> str:
+    """`is_leaving` means that the node's membership allows it, whatever files the node has."""
     admin = ctx.node.admin
-    if not admin.layout.single_node or len(admin.up) > 1:
+    if not is_leaving and (not admin.layout.single_node or len(admin.up) > 1):
         return ctx.t("setup.again_cluster")
     if ctx.account is not None:  # Named accounts end with the node.
         return ctx.t("setup.again_admin")
-    if any(totals := await stored_totals(admin)):
+    if not is_leaving and any(totals := await stored_totals(admin)):
         return ctx.t("setup.again_files", files=totals.objects)
-    is_busy = ctx.machine.has_job() or admin.blocks.files.space.used_bytes > GIB
-    return ctx.t("setup.again_busy") if is_busy else ""
+    is_freeing = not is_leaving and admin.blocks.files.space.used_bytes > GIB
+    return ctx.t("setup.again_busy") if is_freeing or ctx.machine.has_job() else ""
 
 
 ROUTES: Final = (

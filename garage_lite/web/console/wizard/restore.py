@@ -28,7 +28,7 @@ from garage_lite.web.console.state.wizard_state import (
     RESTORE_PAGE,
     WizardState,
 )
-from garage_lite.web.console.wizard import disks, storage
+from garage_lite.web.console.wizard import disks, old_data, storage
 from garage_lite.web.console.wizard.backup_opening import (
     CHOICE_PAGE,
     GENERATION_PAGE,
@@ -156,6 +156,7 @@ async def _form(
         f"{notice(wrong, 'bad') if wrong else ''}"
         f'<section class="card">{summary(ctx, backup)}</section>'
         f"{notice(t('restore.cluster'), 'warn') if backup.members else ''}"
+        f"{old_data.offer(ctx)}"
         f'<form class="card stack wide" method="post" action="{RESTORE_PAGE}">'
         f"{storage.place_choices(ctx, places, found, picked, holds_backup=holds_backup)}"
         f"{disks.erase_password(ctx)}"

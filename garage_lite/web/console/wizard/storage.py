@@ -32,7 +32,7 @@ from garage_lite.web.console.state.page import (
     see_other,
 )
 from garage_lite.web.console.state.wizard_state import WizardEvent
-from garage_lite.web.console.wizard import backup_choice, disks
+from garage_lite.web.console.wizard import backup_choice, disks, old_data
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.i18n import size_text
 
@@ -117,9 +117,12 @@ def default_share(choice: str) -> int:
 
 def capacity_of(place: DataLocation, share: int) -> int:
     """Return the storage limit and layout capacity in bytes: `share` percent of the free space,
-    leaving some for the system. static/storage.js shows the same figure."""
-    wanted = place.free_bytes * share // 100
-    return max(wanted // 2, min(wanted, place.free_bytes - LEFT_BYTES_MIN))
+    leaving some for the system. static/storage.js shows the same figure.
+
+    Set-aside data counts as free, or the node would stay small after that data is deleted.
+    """
+    wanted = place.usable_bytes * share // 100
+    return max(wanted // 2, min(wanted, place.usable_bytes - LEFT_BYTES_MIN))
 
 
 async def show(
@@ -128,12 +131,14 @@ async def show(
     """Render the page. If the form is shown again, `picked` is the disk or directory that was
     selected."""
     t, places, found = ctx.t, await ctx.machine.locations(), await disks.list_disks(ctx)
-    before = picked or ctx.progress.drafts.get("path") or default_place(places, found)
+    drafts = ctx.progress.drafts
+    before = picked or drafts.get("path") or drafts.get("previous") or default_place(places, found)
     found = disks.with_erasing(found or [])
-    share = ctx.progress.drafts.get("share", str(DEFAULT_PERCENT))
+    share = drafts.get("share", str(DEFAULT_PERCENT))
     body = (
         f'<p>{escape(t("storage.intro"))} <a href="{backup_choice.PATH}">'
         f"{escape(t('restore.link'))}</a></p>{notice(wrong, 'bad') if wrong else ''}"
+        f"{old_data.offer(ctx)}"
         '<form class="card stack wide" method="post" action="/setup/storage">'
         f"{place_choices(ctx, places, found, before, holds_backup=holds_backup)}"
         f'{disks.erase_password(ctx)}<div class="field">'
@@ -171,7 +176,7 @@ def place_choices(
     listed = sorted(offers.items(), key=lambda each: each[1][1].kind in ("system", "sd"))
     known = {disk.name: disk for disk in found}
     tiles = "".join(
-        _tile(ctx, offer, value == chosen, known.get(offer.device))
+        tile(ctx, offer, value == chosen, known.get(offer.device))
         if isinstance(offer, DataLocation)
         else disks.tile(ctx, offer, value == chosen, holds_backup)
         for value, (_, offer) in listed
@@ -245,13 +250,15 @@ def _disk_rank(disk: HostDisk) -> int:
     return 0 if disk.state == "ours" else SYSTEM_RANK + 2 if disk.kind == "sd" else 2
 
 
-def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk | None) -> str:
+def tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk | None) -> str:
     """Return the markup of one option. `disk` is the disk that holds the location, if it is
     known."""
     t = ctx.t
     free = size_text(ctx.language, place.free_bytes)
     name = place.model or t(f"storage.kind_{place.kind}")
     message = t("storage.free", free=free, total=size_text(ctx.language, place.total_bytes))
+    if place.old_bytes:
+        message += f" {t('old_data.on_disk', size=size_text(ctx.language, place.old_bytes))}"
     remark = ""
     if place.problem:
         text = t(f"storage.{place.problem}", path=place.path)
@@ -269,8 +276,8 @@ def _tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk
     state += " data-no-share" if place.existing_node else ""
     return (
         f'<label class="choice"><input type="radio" name="place" value="{escape(place.path)}"'
-        f' data-free="{place.free_bytes}"{state}><span class="stack tight"><strong>{escape(name)}'
-        f"</strong><span>{escape(message)}</span>"
+        f' data-free="{place.usable_bytes}"{state}><span class="stack tight">'
+        f"<strong>{escape(name)}</strong><span>{escape(message)}</span>"
         f'<span class="soft mono">{escape(place.path)}</span>'
         f"{disks.tag_row(remark)}</span></label>"
     )

@@ -9,6 +9,7 @@ import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { BoxJob, NodeJob } from "./disk-job.js";
+import { OldData } from "./old-data.js";
 
 const POLL_SECONDS = 5;
 const TONES = { working: "good", full: "warn", failing: "warn", emptying: "", emptied: "" };
@@ -43,6 +44,7 @@ export function Disks() {
     ${job && html`<${BoxJob} job=${job} isOffline=${Boolean(disks.error)} reload=${reload} />`}
     ${!isExpected && html`<${ErrorNotice} error=${disks.error ?? troubles.error} reload=${reload} />`}
     ${!disks.data && !disks.error && html`<${Spinner} />`}
+    <${OldData} />
     <${FileSystemWarnings} warnings=${troubles.data?.fileSystemWarnings ?? []} />
     ${nodes.map(
       (node) =>
