@@ -1,20 +1,34 @@
 """Tests bans, invitations and the commands of a removed node, on real nodes."""
 
+import contextlib
+
 import pytest
 from botocore.exceptions import ClientError
 
 from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import boto_client
-from tests.cluster.processes import process_cluster
+from tests.cluster.machines import Machine
+from tests.cluster.processes import ClusterNode, ProcessCluster
 from tests.cluster.splits import CONTENT, files, remove_the_others, state, troubles
+
+
+@contextlib.contextmanager
+def started(directory, count, secret):
+    nodes = []
+    for number in range(count):
+        (home := directory / f"node{number}").mkdir(parents=True)
+        nodes.append(ClusterNode(home, Machine("127.0.0.1"), '"auto"', secret=secret * 32))
+    cluster = ProcessCluster(nodes)
+    try:
+        cluster.start()
+        yield cluster
+    finally:
+        cluster.stop()
 
 
 @pytest.fixture
 def cluster(tmp_path):
-    with process_cluster(tmp_path) as cluster:
-        for node in cluster.nodes:
-            node.configure(copies='"auto"')
-        cluster.start()
+    with started(tmp_path, 3, secret="5e") as cluster:
         client = boto_client(cluster.nodes[0], cluster.key)
         client.create_bucket(Bucket="photos")
         client.put_object(Bucket="photos", Key="before", Body=CONTENT)
@@ -22,7 +36,7 @@ def cluster(tmp_path):
         yield cluster
 
 
-def upload(cluster, node, key):
+def put_letters(cluster, node, key):
     boto_client(node, cluster.key).put_object(Bucket="photos", Key=key, Body=key.encode() * 9000)
 
 
@@ -34,11 +48,11 @@ def test_the_bans_of_one_owner_do_not_stop_the_others_and_an_invitation_ends_the
     remove_the_others(cluster, a)
     for node in (b, c)[:bans]:
         a.asked("RemoveClusterNode", {"id": node.id()})
-    upload(cluster, a, "a")
+    put_letters(cluster, a, "a")
     for node in (b, c):
         node.start()
     cluster.until(lambda: [state(node) for node in cluster.nodes] == ["split"] * 3)
-    upload(cluster, b, "b")
+    put_letters(cluster, b, "b")
     assert [set(files(cluster, node)) for node in (b, c)] == [{"before", "b"}] * 2
     cluster.until(lambda: all("cluster_split" in troubles(node) for node in cluster.nodes))
 
@@ -81,12 +95,7 @@ def test_a_banned_node_serves_nothing_until_its_owner_goes_on_alone(cluster, tmp
     with pytest.raises(AssertionError, match="does not have this choice"):
         a.cli("node", "go-on-alone", "--yes")
 
-    (tmp_path / "other").mkdir()
-    with process_cluster(tmp_path / "other", count=1, copies=1) as other:
-        other.nodes[0].machine = c.machine  # It must be within reach of the banned node.
-        other.nodes[0].configure(**dict.fromkeys(("host", "bind"), c.machine.host))
-        other.nodes[0].configure(public=f"{c.machine.host}:{other.nodes[0].rpc_port}")
-        other.start()
+    with started(tmp_path / "other", 1, secret="6f") as other:
         invitation = other.nodes[0].asked("InviteClusterNode", {})["joinString"]
         with pytest.raises(AssertionError, match="another secret"):
             c.asked("JoinClusterAgain", {"invitation": invitation})
@@ -95,7 +104,7 @@ def test_a_banned_node_serves_nothing_until_its_owner_goes_on_alone(cluster, tmp
     with pytest.raises(AssertionError, match="--yes"):
         c.cli("node", "go-on-alone")
     assert "It lists 1 file, and lacks the content of 0" in c.cli("node", "go-on-alone", "--yes")
-    upload(cluster, c, "c")
+    put_letters(cluster, c, "c")
     assert state(c) == "alone" and set(files(cluster, c)) == {"before", "c"}
     a.asked("AdmitClusterNode", {"id": c.id()})
     (result,) = a.asked("ConnectClusterNodes", [f"{c.id()}@{c.settings['public']}"])
@@ -107,7 +116,7 @@ def test_an_invitation_lifts_the_ban_of_a_node_that_still_has_its_role(cluster):
     a, _, c = cluster.nodes
     a.asked("RemoveClusterNode", {"id": c.id()})
     cluster.until(lambda: state(c) == "banned")
-    upload(cluster, a, "a")
+    put_letters(cluster, a, "a")
     c.asked("JoinClusterAgain", {"invitation": a.asked("InviteClusterNode", {})["joinString"]})
     cluster.until(lambda: state(c) == "member")
     found = c.asked("GetNodeMembership")

@@ -383,6 +383,6 @@ def test_a_node_that_goes_on_alone_applies_its_old_rules_only_after_a_day():
         await operator.ask(2, "GoOnAlone")
         await fast_forward(600)
         assert await c.run(get_or_none, run.bucket, "kept") == OLD
-        assert "lifecycle_paused" in await kinds(operator, 2)
+        assert "lifecycle_restored" in await kinds(operator, 2)
 
     play(drive)

@@ -172,6 +172,11 @@ async def test_real_answers_are_as_described(lone: Lone) -> None:
     elsewhere |= {"CreateRecoveryKit", "GiveUpClusterKey", "ClusterLayoutSkipDeadNodes"}
     elsewhere |= {"RemoveDisk", "CancelDiskJob"}  # see tests/disks/test_removal.py
     elsewhere.add("RemoveLostNodes")  # see health/test_lost_nodes.py
+    elsewhere |= {
+        "GoOnAlone",
+        "JoinClusterAgain",
+        "DeleteSetAsideRows",
+    }  # cluster/test_membership.py
     assert set(OPERATIONS) - answers.asked == elsewhere
 
 
@@ -179,6 +184,8 @@ async def _cluster(answers: Answers) -> None:
     role = {"id": HERE.hex(), "zone": "attic", "capacity": 256 * GB, "tags": ["a"]}
     gateway = {"id": "ab" * 32, "zone": "attic", "tags": []}
     parameters = {"zoneRedundancy": {"atLeast": 1}}
+    await answers.do("GetNodeMembership")
+    await answers.do("PreviewGoingOnAlone")
     await answers.do("PreviewClusterLayoutChanges")
     await answers.do("UpdateClusterLayout", {"roles": [role, gateway], "parameters": parameters})
     await answers.do("RevertClusterLayout")

@@ -21,6 +21,7 @@ import msgpack
 from garage_lite.core.errors import Forbidden, InvalidArgument, StorageFailed
 from garage_lite.core.ids import NodeId
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import AdmissionMode, Members, MemberStatus, read_members
@@ -301,7 +302,8 @@ class Admission:
             raise InvitationUsed("the invitation was used by another node: ask for a new one")
         # An invitation lifts a ban, unless the node had used it before it was banned.
         if found.joined == joiner and self.members.status(joiner) is MemberStatus.REMOVED:
-            raise Removed("this node was removed after it had used the invitation: ask for another")
+            text = "this node was removed after it had used the invitation: ask for another"
+            raise Removed(coded("join.used_before_ban", text))
         return found
 
     async def redeem(self, key: bytes, joiner: NodeId) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -161,11 +162,6 @@ class NodeMembership:
 
     # --- joining again
 
-    def check_can_join(self) -> None:
-        """Raise Conflict unless the owner may choose to join now."""
-        self.require(MembershipEvent.JOIN_AGAIN)
-        self._check_can_set_aside()
-
     def _check_can_set_aside(self) -> None:
         self.set_aside.check_room()
         if self._features.is_on_trial(self._node):  # Older releases would delete the blocks.
@@ -173,13 +169,24 @@ class NodeMembership:
             raise Conflict(coded("membership.on_trial", text))
 
     async def join(self, history: LayoutHistory) -> None:
-        """Join the group that has this history, at the owner's request.
+        """Like `join_through`, for a group whose history is known already."""
 
-        Unless the group can take this node's rows, `restart_wanted` is set on return. Raises
-        Conflict, DiskFull or StorageFailed.
+        async def known() -> LayoutHistory:
+            return history
+
+        await self.join_through(known)
+
+    async def join_through(self, connect: Callable[[], Awaitable[LayoutHistory]]) -> None:
+        """Join the group whose history `connect` returns, at the owner's request.
+
+        The choice is checked first, because connecting lifts a ban and so changes the state. Unless
+        the group can take this node's rows, `restart_wanted` is set on return. Raises Conflict,
+        DiskFull, StorageFailed, and the errors of `connect`.
         """
         async with self._choosing:
-            self.check_can_join()
+            self.require(MembershipEvent.JOIN_AGAIN)
+            self._check_can_set_aside()
+            history = await connect()
             layout = self._layout
             role = last_role(layout.history, self._node)
             keeps_rows = not layout.is_frozen and leads_on(

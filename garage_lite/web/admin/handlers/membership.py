@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import logging
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
-from garage_lite.core.layout.membership import Membership, choices
+from garage_lite.core.layout.history import LayoutHistory
+from garage_lite.core.layout.membership import Membership, MembershipEvent, choices
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.store.notifications import bucket_name
@@ -123,9 +125,9 @@ async def go_on_alone(context: AdminContext, request: None) -> None:
 @changes(ops.JoinClusterAgain, password=True, refresh=False)
 async def join_again(context: AdminContext, request: JoinClusterAgainRequest) -> None:
     membership = context.membership
-    membership.check_can_join()
+    membership.require(MembershipEvent.JOIN_AGAIN)
     if text := (request.get("invitation") or "").strip():
-        await _join_by_invitation(context, decode(text))
+        await membership.join_through(partial(_redeem, context, decode(text)))
     elif (history := membership.history_with_role()) is not None:
         await membership.join(history)
     else:
@@ -136,7 +138,8 @@ async def join_again(context: AdminContext, request: JoinClusterAgainRequest) ->
         raise bad_request(coded("membership.needs_invitation", text))
 
 
-async def _join_by_invitation(context: AdminContext, invitation: Invitation) -> None:
+async def _redeem(context: AdminContext, invitation: Invitation) -> LayoutHistory:
+    """Connect to the inviting node, whatever either has banned, and return its history."""
     from garage_lite.core.net.mesh.join_client import redeem_invitation
 
     mesh = context.require_mesh()
@@ -147,8 +150,7 @@ async def _join_by_invitation(context: AdminContext, invitation: Invitation) -> 
     await mesh.admission.forget_bans(before.banned())
     try:
         await mesh.connect_to(inviter)
-        history = await context.membership.history_of(inviter.node)
-        await context.membership.join(history)
+        return await context.membership.history_of(inviter.node)
     except Exception:
         await mesh.admission.merge(before)
         raise
