@@ -247,8 +247,8 @@ def _set_aside_advice(record: ImportRecord) -> str:
         )
     return coded(
         "import.set_aside_done",
-        "The cluster now has every current file that was set aside. You can delete what was set"
-        " aside, unless you need its old versions or its bins.",
+        "Every current file has reached the cluster. You can delete what was set aside, unless you"
+        " need its old versions or its bins.",
     )
 
 

@@ -135,7 +135,7 @@ class SetAsideImport(ImportSteps):
         bucket_id, folder, private = source.bucket.id, "", self._private_name()
         place = f"{private}/{bucket.name}"
         if note := self._why_private(source.bucket.settings, own, place):
-            bucket_id = await self._local_bucket(private, with_bin=True)
+            bucket_id = await self._private_bucket(private)
             folder = f"{bucket.name}/"
             self._record.set_notes(bucket, [(Kind.WARNING.value, note)])
         target = self._target(self._record.url)
@@ -160,6 +160,15 @@ class SetAsideImport(ImportSteps):
             )
             return coded("import.place_public", text, place=place)
         return None
+
+    async def _private_bucket(self, name: str) -> BucketId:
+        """An earlier run may have created it, and the owner may have published it since."""
+        bucket_id = await self._local_bucket(name, with_bin=True)
+        bucket = await self._context.access.catalog.confirmed_bucket(bucket_id)
+        if _may_be_more_public(None, bucket):
+            text = "The bucket {name} has been made public. Make it private, and import again."
+            raise FatalError(coded("import.not_private", text, name=name))
+        return bucket_id
 
     def _private_name(self) -> str:
         """Return a name that every run of this import finds, and that no member can have taken."""

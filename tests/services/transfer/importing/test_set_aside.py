@@ -17,7 +17,8 @@ import pytest
 from garage_lite.core.errors import Conflict, InvalidArgument, NotAllowedHere
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.model.rowkeys import Table, timestamp_of
+from garage_lite.core.model.rowkeys import Table, object_prefix, timestamp_of
+from garage_lite.core.store.buckets import LocalAlias
 from garage_lite.core.text.coded import code_of
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.importing.service import Imports
@@ -25,6 +26,7 @@ from tests.release.dataset import SSE_C, noise
 from tests.release.released_code import shared_tree
 from tests.services.transfer.importing.folders import failures, importing_node  # noqa: F401
 from tests.support.stored_blocks import stored_blocks
+from tests.support.waiting import until_async
 
 NAME = "2027-01-03T08-00-00Z"
 LARGE = noise("large", 300_000)
@@ -61,10 +63,10 @@ async def make_public(site, folder=""):
     await send(site, "PUT", "/files", "policy=", json.dumps({"Statement": [allow]}).encode())
 
 
-async def make_website(site):
+async def make_website(site, bucket="files"):
     index = "<IndexDocument><Suffix>index.html</Suffix></IndexDocument>"
     document = f"<WebsiteConfiguration>{index}</WebsiteConfiguration>"
-    await send(site, "PUT", "/files", "website=", document.encode())
+    await send(site, "PUT", f"/{bucket}", "website=", document.encode())
 
 
 async def file_rows(site):
@@ -133,6 +135,8 @@ async def test_only_missing_files_are_read_and_both_are_kept(site):
     second = await imported(site)
     assert second.is_complete and second.report.transferred_bytes == 0
     assert await contents(site) == expected and private_buckets(site) == []
+    await imported(site, separate=True)
+    assert await contents(site, private_buckets(site)[0]) == {"files/edited.txt": b"by the box"}
 
 
 async def test_the_same_content_in_parts_is_no_conflict(site):
@@ -239,6 +243,7 @@ async def test_a_bucket_that_is_gone_is_not_taken_for_a_new_one_of_its_name(site
     await send(site, "PUT", "/empty")
     async with cut_off(site):
         await write(site, "a", b"by the box")
+    await send(site, "DELETE", "/empty")
     await send(site, "DELETE", "/files")
     await send(site, "PUT", "/files")
     for _ in range(2):
@@ -262,6 +267,32 @@ async def test_no_file_becomes_public_by_a_change_of_the_other_group(site, chang
     assert ("diary" in await contents(site)) == (change is None)
     separate = [await contents(site, name) for name in private_buckets(site)]
     assert separate == ([] if change is None else [{"files/diary": b"secret"}])
+
+
+async def test_nothing_more_goes_to_the_private_bucket_once_it_is_public(site):
+    async with cut_off(site):
+        await write(site, "diary", b"secret")
+    await imported(site, separate=True)
+    (private,) = private_buckets(site)
+    bucket = site.world.names.resolve(private).id
+    await site.world.buckets.allow(bucket, site.world.key.id, Permission.ALL)
+    await send(site, "DELETE", f"/{private}/files/diary")
+    await make_website(site, private)
+    assert code_of((await imported(site, separate=True)).error) == "import.not_private"
+    assert await contents(site, private) == {}
+
+
+async def test_buckets_with_the_same_local_name_get_a_folder_each(site):
+    world, twins = site.world, {}
+    async with cut_off(site):
+        for content in (b"first", b"second"):
+            key = await world.new_key(content.decode())
+            alias = LocalAlias(key.id, "mine", Permission.ALL)
+            twins[await world.buckets.create(local_alias=alias)] = content
+            assert (await world.call("PUT", "/mine/a", body=content, key=key)).status == 200
+    await imported(site, separate=True)
+    expected = {f"mine-{bucket.hex()[:16]}/a": content for bucket, content in twins.items()}
+    assert await contents(site, private_buckets(site)[0]) == expected
 
 
 async def test_files_that_cannot_be_read_are_reported(site):
@@ -291,6 +322,7 @@ async def test_the_rows_stay_while_it_runs_and_it_resumes_after_a_restart(site, 
     async with cut_off(site):
         await write(site, "large", LARGE)
         await write(site, "small", b"x")
+        await write(site, "moved", b"y")
     with pytest.raises(InvalidArgument, match="No rows are set aside"):
         await site.imports.start_set_aside("../meta", separate=False)
     is_reading = asyncio.Event()
@@ -308,10 +340,15 @@ async def test_the_rows_stay_while_it_runs_and_it_resumes_after_a_restart(site, 
             await site.imports.start_set_aside(NAME, separate=True)
         with pytest.raises(Conflict, match="An import is reading"):
             await site.context.set_aside.delete(NAME)
+        await until_async(lambda: record.report.sum().copied == 2)
         await site.imports.stop()
+    await send(site, "DELETE", "/files/moved")
+    moved = object_prefix(site.world.names.resolve("files").id, b"moved")
+    traces = [row async for row, _ in site.world.rows(Table.OBJECT) if row.startswith(moved)]
+    await site.world.metadata.commit([(row, None) for row in traces])  # A rename leaves none.
     site.imports = await Imports.load(site.context)
     resumed = await site.ended()
-    assert resumed.id == record.id and resumed.is_complete
+    assert resumed.id == record.id and list(failures(resumed)) == ["moved"]
     await site.context.set_aside.delete(NAME)
     assert await contents(site) == {"large": LARGE, "small": b"x"}
 
