@@ -91,6 +91,41 @@ def test_the_majority_serves_after_restarts_and_both_groups_report_the_split():
     play(drive)
 
 
+def test_a_running_majority_is_not_emptied_by_a_removal_that_is_still_under_way():
+    async def drive(run):
+        a, b, c, spare = run.cluster.nodes
+        operator = Operator(run)
+        await spare.stop()
+        await store(run)
+        run.cluster.isolate([0])
+        await asyncio.sleep(30)
+        await operator.troubles(0)
+        await run.cluster.change_layout(0, (0,))
+        run.cluster.network.heal()
+        await asyncio.sleep(30)
+        await c.stop()
+        await asyncio.sleep(5)
+        await c.start()
+        await asyncio.sleep(60)
+        await a.stop()
+        await b.run(put, run.bucket, "b", ONLY_B)
+        assert history(b).current.number == history(c).current.number == 1
+        assert await c.run(get_or_none, run.bucket, "kept") == OLD
+
+    play(drive)
+
+
+def test_a_majority_that_was_asked_retires():
+    async def drive(run):
+        await store(run)
+        await Operator(run).troubles(0)
+        await run.cluster.change_layout(0, (0,))
+        await settled(run)
+        assert [history(node).floor for node in run.cluster.nodes] == [2] * 4
+
+    play(drive)
+
+
 def test_the_majority_removes_the_other_box_as_usual():
     async def drive(run):
         _, b, c, _ = run.cluster.nodes

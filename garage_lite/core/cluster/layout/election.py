@@ -36,6 +36,12 @@ ROUNDS_MAX: Final = 10
 VOTE_ROW: Final = local_row(Table.NODE, b"layout vote")
 
 
+def accepted_version(replica: Replica) -> LayoutVersion | None:
+    """Return the version that this node has accepted in the last election that reached it."""
+    stored = replica.durable.get(VOTE_ROW)
+    return None if stored is None else Vote.decode(stored).version
+
+
 class LayoutElection:
     """This node's acceptor and proposer for layout elections."""
 

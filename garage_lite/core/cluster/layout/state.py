@@ -20,6 +20,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeVar
 
+from garage_lite.core.cluster.layout.election import accepted_version
 from garage_lite.core.cluster.layout.ownership import is_replica, shards_of
 from garage_lite.core.cluster.layout.shard_rows import (
     ASSIGNED_SHARDS,
@@ -37,7 +38,7 @@ from garage_lite.core.errors import (
     StaleLayout,
 )
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
-from garage_lite.core.layout.groups import gone_alone, is_storage_majority
+from garage_lite.core.layout.groups import gone_alone, is_storage_majority, left_out_by
 from garage_lite.core.layout.handover import HandoverRecord, handovers
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -462,8 +463,8 @@ class ClusterLayout:
             return  # Merging could replace the retired version that shows the fork to its sender.
         if (passed := self.history.forks(other, retired=True)) and has_data(self._replica.store):
             forks = passed  # A higher number does not say which group has the right data.
-        is_left_out = False
-        if not forks and not self.is_frozen:
+        is_left_out = not forks and self._rejects_removal(other, sender)
+        if not (forks or is_left_out or self.is_frozen):
             try:
                 await self._edit(lambda history, now_us: history.merge(other), while_removed=True)
                 return
@@ -475,6 +476,24 @@ class ClusterLayout:
             await self._note_left_out()
         self.refuse_if_removed()
         raise _fork_error(forks[-1]) if forks else split_error()
+
+    def _rejects_removal(self, other: LayoutHistory, sender: NodeId | None) -> bool:
+        """Return whether `other` removes this node's running majority, which was not asked.
+
+        Handing over would lose nothing, but would empty these nodes at the request of fewer. A node
+        that has been left out once stays so, even if its majority restarts.
+        """
+        removed = left_out_by(self.history, other)
+        if self.node not in removed or self._elect is None or self._has_voted_for(other):
+            return False
+        together = removed.intersection(self._group) - {sender}
+        is_majority = len(together) > 1 and is_storage_majority(self.history.current, together)
+        return self.handover.is_outdated or (is_majority and has_data(self._replica.store))
+
+    def _has_voted_for(self, other: LayoutHistory) -> bool:
+        voted, known = accepted_version(self._replica), self.history.current.number
+        is_later = voted is not None and voted.number > known
+        return is_later and voted in (*other.retired, *other.active)
 
     def note_other_group(self, peer: NodeId, history: LayoutHistory) -> None:
         """Remember that a peer follows this history, which can't be merged with this node's."""
