@@ -36,6 +36,12 @@ def leads_on(old: LayoutHistory, new: LayoutHistory, node: NodeId, handed_over: 
     return not (is_fork or has_gone_on_without_them or old.misses_handover(node, handed_over, new))
 
 
+def counts_on(group: LayoutHistory, node: NodeId, own: LayoutHistory) -> bool:
+    """Return whether `node`, which has the history `own`, may have acknowledged writes under a
+    version that is still active in `group`. It has not under a version that it never saw."""
+    return any(node in one.roles and one.number <= own.current.number for one in group.active)
+
+
 def last_role(history: LayoutHistory, node: NodeId) -> NodeRole | None:
     """Return the newest role of a node that the history remembers."""
     versions = reversed((*history.retired, *history.active))

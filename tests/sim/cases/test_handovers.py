@@ -187,8 +187,9 @@ def test_a_role_brings_a_removed_node_back_and_its_old_rows_change_nothing(way, 
             await run.cluster.change_layout(0, (0, 1, 2))
             await asyncio.sleep(30)
         await settled(run)
+        assert not c.running.workers.is_recovering(), "it would count in no quorum"
         await pass_days(run, 2)
-        await fast_forward(1500)
+        await fast_forward(700)
         await check(run, 0, 1, 2)
         assert len(objects(c)) == 2 and old_blocks <= set(stored_blocks(c))
         assert await troubles(operator, 0) == [("rows_set_aside", ["review_set_aside"])]

@@ -52,9 +52,10 @@ JOINED_AGAIN: Final = coded("recovery.joined_again", "it has joined its cluster 
 """The reason of a recovery after the node's rows were set aside."""
 
 
-def recovery_state(reason: str) -> dict[str, bytes | None]:
-    """Return the node state with which a store without replicated rows recovers at its start."""
-    return {_STATE: RecoveryProgress(reason, stale=False).encode(), _INCOMPLETE: None}
+def recovery_state(reason: str | None) -> dict[str, bytes | None]:
+    """Return the node state of a store without replicated rows. With a reason, it recovers."""
+    progress = None if reason is None else RecoveryProgress(reason, stale=False).encode()
+    return {_STATE: progress, _INCOMPLETE: None}
 
 
 async def _ignore_end(reason: str, is_complete: bool) -> None:

@@ -7,7 +7,7 @@ role. Nothing is lost, since a snapshot of the rows is durable first and keeps t
 The running node only stores the request, and then restarts. The reset runs before any other
 component, so none has anything of the old rows in memory. A crash repeats the step that it cut.
 
-    "join request" = [1, step, name of the set-aside rows, layout history, role | nil]
+    "join request" = [1, step, name of the set-aside rows, layout history, role | nil, recovers]
 """
 
 from __future__ import annotations
@@ -54,17 +54,19 @@ class JoinRequest(NamedTuple):
     """That of the group to join. The node starts with it, so that it joins no other."""
     role: NodeRole | None
     """The role that the node gives itself, or None if the group has given it one."""
+    recovers: bool = False
+    """Whether the group counts on rows that the node drops. Otherwise it is like a new node."""
 
     def encode(self) -> bytes:
         role = None if self.role is None else self.role.pack()
-        return encode(TAG, [int(self.step), self.name, self.history.encode(), role])
+        return encode(TAG, [int(self.step), self.name, self.history.encode(), role, self.recovers])
 
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> JoinRequest:
-        step, name, history, role = decode(data, TAG)[:4]
+        step, name, history, role, recovers = decode(data, TAG)[:5]
         wanted = None if role is None else NodeRole.unpack(role)
-        return cls(JoinStep(step), name, LayoutHistory.decode(history), wanted)
+        return cls(JoinStep(step), name, LayoutHistory.decode(history), wanted, recovers)
 
 
 def stored_request(state: NodeState) -> JoinRequest | None:
@@ -105,9 +107,9 @@ async def _drop_rows(store: MetadataStore) -> None:
 
 
 def _new_state(request: JoinRequest) -> list[tuple[bytes, bytes | None]]:
-    """Return the rows with which the node follows the group's layout and recovers from it."""
+    """Return the rows with which the node follows the group's layout."""
     named = {
-        **recovery_state(JOINED_AGAIN),
+        **recovery_state(JOINED_AGAIN if request.recovers else None),
         COMPLETE_COPY: None,
         NODES_TO_GIVE_UP: None,
         STATE_NAME: request._replace(step=JoinStep.TAKE_ROLE).encode(),

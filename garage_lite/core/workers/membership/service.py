@@ -18,7 +18,13 @@ from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.set_aside import SetAsideRows
 from garage_lite.core.errors import Conflict, GarageLiteError
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.groups import is_storage_majority, last_role, leads_on, left_out_by
+from garage_lite.core.layout.groups import (
+    counts_on,
+    is_storage_majority,
+    last_role,
+    leads_on,
+    left_out_by,
+)
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.membership import (
     Membership,
@@ -202,7 +208,10 @@ class NodeMembership:
         if self._mesh is not None:
             await self._mesh.admission.forget_bans(history.nodes())
         name = snapshot_name(self._workers.store.clock.now_us())
-        await self._store_request(JoinRequest(JoinStep.SET_ROWS_ASIDE, name, history, role))
+        recovers = counts_on(history, self._node, self._layout.history)
+        await self._store_request(
+            JoinRequest(JoinStep.SET_ROWS_ASIDE, name, history, role, recovers)
+        )
         log.warning(
             "This node restarts to join its cluster again. Its rows are set aside in %s.",
             self.set_aside.path(name),
@@ -272,7 +281,9 @@ class NodeMembership:
         Raises Conflict, InvalidArgument or StorageFailed.
         """
         is_changing = len(self._layout.history.active) > 1
-        if self.is_joining or is_changing or self._workers.is_recovering():
+        sync = self._workers.sync
+        lacks_rows = self._workers.is_recovering() or sync.has_uncompared_shards()
+        if self.is_joining or is_changing or lacks_rows:
             text = (
                 "Nothing was done: until the layout change and this node's recovery have ended, it"
                 " is not known which blocks the cluster needs."
