@@ -21,6 +21,7 @@ from tests.sim.cases.removals import (
     store,
     troubles,
 )
+from tests.sim.cases.scripted import ABSENT
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.set_aside_rows import set_aside_files, set_aside_folders
@@ -403,6 +404,24 @@ def test_the_preview_counts_the_files_whose_content_is_on_other_nodes():
         assert (preview["files"], preview["filesChecked"], preview["filesLacking"]) == (2, 2, 1)
         preview = await operator.ask(other.number, "PreviewGoingOnAlone")
         assert (preview["files"], preview["bucketsLacking"]) == (0, ["photos"])
+
+    play(drive, copies=1)
+
+
+def test_the_preview_is_dated_by_a_file_that_the_console_has_uploaded():
+    """The console writes on the condition that a name is free, and such a write has no clock."""
+
+    async def drive(run):
+        await change(run, (0, 1))
+        await asyncio.sleep(30)
+        a = run.cluster.nodes[0]
+        began_ms = a.clock.now_ms()
+        await a.run(put, run.bucket, "uploaded", NEW, guard=ABSENT)
+        await asyncio.sleep(5)
+        lister = max(run.cluster.nodes, key=lambda node: len(objects(node)))
+        preview = await Operator(run).ask(lister.number, "PreviewGoingOnAlone")
+        assert preview["asOf"] is not None
+        assert abs(datetime.fromisoformat(preview["asOf"]).timestamp() * 1000 - began_ms) < 10_000
 
     play(drive, copies=1)
 

@@ -54,7 +54,7 @@ async def count_own_files(
             found.checked += 1
             if not await read_off_loop(_is_here, store, bucket.id, version):
                 found.lacking += 1
-            found.newest_ms = max(found.newest_ms, version.timestamp.clock // 1000)
+            found.newest_ms = max(found.newest_ms, version.mtime_ms)
             await time_slice.wait()
     return found
 
