@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 import msgpack
 
 from garage_lite.core.block.pacing import Tranquilizer
+from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.hlc import too_far_ahead
@@ -316,6 +317,15 @@ class LifecycleWorker:
         done = self._bucket_count - len(self._left or ())
         part = 100 * done / self._bucket_count if self._bucket_count else 0
         return WorkerProgress(progress=f"{part:.2f}%", freeform=lines)
+
+
+def state_without_old_rules(rows: NodeState) -> Mapping[str, bytes | None]:
+    """Return the changes that end the pause after a restore, for a node that drops all its rules.
+
+    That pause would hold up every node of the cluster. One for a jump of the clock stays.
+    """
+    days = TrustedDays(rows.get(_DAYS_ROW), LifecycleRun.decode(rows.get(_ROW)).day, wait_ms=0)
+    return {_DAYS_ROW: None} if days.waits_after_restore else {}
 
 
 def has_rules(bucket: Bucket) -> bool:

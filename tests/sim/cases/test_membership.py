@@ -440,3 +440,22 @@ def test_a_node_that_goes_on_alone_applies_its_old_rules_only_after_a_day():
         assert "lifecycle_restored" in await kinds(operator, 2)
 
     play(drive)
+
+
+def test_the_pause_of_its_old_rules_ends_when_it_joins_again():
+    async def drive(run):
+        a, _, c, _ = run.cluster.nodes
+        await set_rule(a, run.bucket, days=300)
+        await remove_and_go_on(run, "off")
+        await run.cluster.mend()
+        await asyncio.sleep(60)
+        operator = Operator(run)
+        await operator.ask(2, "GoOnAlone")
+        await fast_forward(600)
+        await c.run(lambda node: node.membership.join(history(a)))
+        await until_one_cluster(run)
+        await fast_forward(600)
+        assert await state(operator, 2) == "member"
+        assert await kinds(operator, 2) == ["rows_set_aside"]
+
+    play(drive)

@@ -31,6 +31,7 @@ from garage_lite.core.layout.roles import NodeRole
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.table.specs import SPECS
 from garage_lite.core.workers.copy_check import STATE_NAME as COMPLETE_COPY
+from garage_lite.core.workers.lifecycle import state_without_old_rules
 from garage_lite.core.workers.table.dead_nodes import STATE_NAME as NODES_TO_GIVE_UP
 
 STATE_NAME: Final = "join request"
@@ -96,7 +97,7 @@ async def reset_if_requested(
         )
     await set_aside.move_into(request.name, JOB_FOLDERS)
     await _drop_rows(store)
-    await store.commit(_new_state(request), reserve=Reserve.CONTROL)
+    await store.commit(_new_state(request, state), reserve=Reserve.CONTROL)
     return None
 
 
@@ -106,10 +107,11 @@ async def _drop_rows(store: MetadataStore) -> None:
     await asyncio.gather(*(store.drop_range(one, after_prefix(one)) for one in prefixes))
 
 
-def _new_state(request: JoinRequest) -> list[tuple[bytes, bytes | None]]:
+def _new_state(request: JoinRequest, state: NodeState) -> list[tuple[bytes, bytes | None]]:
     """Return the rows with which the node follows the group's layout."""
     named = {
         **recovery_state(JOINED_AGAIN if request.recovers else None),
+        **state_without_old_rules(state),
         COMPLETE_COPY: None,
         NODES_TO_GIVE_UP: None,
         STATE_NAME: request._replace(step=JoinStep.TAKE_ROLE).encode(),
