@@ -18,9 +18,14 @@ export const isMissed = ({ isUp, role, layoutWaitsFor }) => !isUp && Boolean(rol
 /** Return the values `n` and `names` of a text about nodes that the Admin API has named. */
 export const named = (nodes) => ({ n: nodes.length, names: nodes.map(({ name }) => name).join(", ") });
 
-/** Mark the nodes that serve in the other group of a split cluster. They are connected, but of no use here. */
-export const withGroups = (nodes, { otherGroup }) =>
-  nodes.map((node) => (otherGroup.some(({ id }) => id === node.id) ? { ...node, isUp: false, inOtherGroup: true } : node));
+/**
+ * Mark the nodes that serve in the other group of a split cluster. They are connected, but of no use
+ * here. The split is also an alarm, in words for a shell, so the console's own notice replaces those.
+ */
+export function withGroups(nodes, { otherGroup }) {
+  if (!otherGroup.length) return nodes;
+  return nodes.map((node) => (otherGroup.some(({ id }) => id === node.id) ? { ...node, isUp: false, inOtherGroup: true } : { ...node, alarms: [] }));
+}
 
 const UNDECOMPOSED = { "\u00f8": "o", "\u0142": "l", "\u0111": "d", "\u0127": "h" };
 const tidy = (zone) => zone.trim().replace(/\s+/g, " ");

@@ -72,7 +72,7 @@ export function Panel() {
     <${QueryResult} result=${result}>${({ nodes, current, membership }) => html`
       <${Health} ...${headline(result.data)}>
         ${isUnsettled(membership) && html`<div><a class="button primary" href=${to("nodes", "membership")}>${t("membership.see")}</a></div>`}
-        <${Problems} problems=${current.troubles} notices=${current.notices} nodes=${nodes} setAside=${membership.setAside} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
+        <${Problems} problems=${current.troubles} notices=${current.notices} nodes=${nodes} membership=${membership} reload=${() => Promise.all([result.reload(), activity.reload()])} /><//>
       <${NewVersion} data=${update.data} />
       <${OnlyPaths} names=${current.onlyPaths} />
       <${ZoneWarnings} warnings=${current.zoneWarnings} />

@@ -26,14 +26,14 @@ export const Health = ({ kind, title, text, children }) => html`
     <div class="stack grow"><div role="status"><h2>${title}</h2><p>${text}</p></div>${children}</div></section>`;
 
 /** The causes under the headline. All that concerns offline nodes is one cause, and is shown at once. */
-export function Problems({ problems, notices, nodes, setAside, reload }) {
+export function Problems({ problems, notices, nodes, membership, reload }) {
   const isCutOff = notices.some(({ mayBeOn }) => mayBeOn);
   const absent = nodes.filter(isMissed);
   const missed = absent.filter(({ inOtherGroup }) => !inOtherGroup);
   const isInHeadline = ({ actions }) => actions[0]?.name === "choose_way_out";
   const others = problems.filter((problem) => !problem.isOutage && !isInHeadline(problem) && !absent.some(({ id }) => id === problem.node));
   // A console shows only what its own node has set aside.
-  const isElsewhere = ({ kind, detail }) => kind === "rows_set_aside" && !setAside.some(({ name }) => name === detail.subject);
+  const isElsewhere = ({ kind, detail }) => kind === "rows_set_aside" && !membership.setAside.some(({ name }) => name === detail.subject);
   const withRemedy = (problem) => (isElsewhere(problem) ? { ...problem, actions: [{ name: "review_elsewhere", calls: [] }] } : problem);
   return html`
     ${missed.length > 0 && html`<article class="stack tight">
@@ -42,7 +42,8 @@ export function Problems({ problems, notices, nodes, setAside, reload }) {
       ${problems.filter(({ detail }) => detail.awayDays).map(({ node, detail }) => html`<p key=${node}>${t("offline.long", detail)}</p>`)}
       ${!isCutOff && html`<p>${t("offline.hint", { n: missed.length })}</p>`}
       <div><a class="button" href=${to("nodes", "gone")}>${t(isCutOff ? "relay.reconnect" : "offline.gone", { n: missed.length })}</a></div></article>`}
-    ${others.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path + problem.detail.subject} problem=${withRemedy(problem)} reload=${reload} />`)}`;
+    ${others.map((problem) => html`<${Problem} key=${problem.kind + problem.node + problem.detail.path + problem.detail.subject} problem=${withRemedy(problem)}
+      isDescribed=${problem.kind === "cluster_split" && membership.state === "split"} reload=${reload} />`)}`;
 }
 
 /** A warning that some nodes reach each other only through the nodes with these names. */
@@ -61,7 +62,8 @@ export const FileSystemWarnings = ({ warnings }) => warnings.map(({ node, name, 
     : html`<a href="/manual/durability#file-systems" target="_blank">${t("file_system.more")}</a>`}>
     <strong>${name}</strong> ${t(`file_system.${risk}`, { paths: paths.join(", "), fileSystem })}<//>`);
 
-function Problem({ problem, reload }) {
+/** `isDescribed` means that the headline has said what happened. */
+function Problem({ problem, isDescribed, reload }) {
   const [remedy, setRemedy] = useState(null);
   const { detail, actions } = problem;
   const [recommended, ...others] = actions.filter(({ page }) => page !== "buckets/space");
@@ -69,10 +71,11 @@ function Problem({ problem, reload }) {
   const title = textOf(problem, "text", { ...detail, reason: "" }).replace(/ \(\)|\s*:\s*$/, "");
   const hasReason = detail.reason && textOf(problem, "text").includes("{reason}");
   const item = (action) => html`<${Remedy} key=${action.name + action.by} action=${action} choose=${() => setRemedy(action)} />`;
+  const description = html`<h3>${title}</h3>
+    ${hasReason && html`<p class="small-text">${serverText(detail.reason)}</p>`}
+    <p>${textOf(problem, "safe")} ${t("trouble.since", { when: dateTime(problem.since) })}</p>`;
   return html`
-    <article class="stack tight"><h3>${title}</h3>
-      ${hasReason && html`<p class="small-text">${serverText(detail.reason)}</p>`}
-      <p>${textOf(problem, "safe")} ${t("trouble.since", { when: dateTime(problem.since) })}</p>
+    <article class="stack tight">${!isDescribed && description}
       ${detail.objects?.length > 0 && html`<${LostFiles} names=${detail.objects} total=${detail.objectCount} />`}
       ${actions.some(({ page }) => page === "buckets/space") && html`<${SpaceSummary} detail=${detail} />`}
       ${recommended && html`<ul class="names">${item(recommended)}</ul>`}

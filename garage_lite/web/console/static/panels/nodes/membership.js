@@ -71,8 +71,12 @@ function Choices({ membership, reload, joined }) {
       <div><button class="button" onClick=${() => setDialog(choice)}>${t(`membership.${choice}`)}</button></div><//>`;
   const joinHint = state === "split" ? "membership.join_split_hint" : "membership.join_hint";
   const aloneHint = state === "retired" ? "membership.alone_retired_hint" : "membership.alone_hint";
+  // Unless the other group is waiting for this box, leaving its own is rarely what the owner wants.
+  const stay = state === "split" && html`<${KeepGroup} key="stay" others=${named(otherGroup)} />`;
   const cards = html`
+    ${!hasRole && stay}
     ${choices.includes("join_again") && card("join_again", t(joinHint, named(otherGroup)))}
+    ${hasRole && stay}
     ${choices.includes("go_on_alone") && card("go_on_alone", t(aloneHint))}
     ${choices.includes("set_up_again") && isAppliance && html`<${SetUpAgain} key="again" />`}`;
   // A join may never end, so the choices stay within reach.
@@ -84,8 +88,15 @@ function Choices({ membership, reload, joined }) {
       html`<${JoinDialog} key="join" hasRole=${hasRole}
       close=${close} joined=${joined} />`
     }
-    ${dialog === "go_on_alone" && html`<${AloneDialog} key="alone" close=${close} reload=${reload} />`}`;
+    ${
+      dialog === "go_on_alone" &&
+      html`<${AloneDialog} key="alone" isSplit=${state === "split"}
+      close=${close} reload=${reload} />`
+    }`;
 }
+
+const KeepGroup = ({ others }) => html`
+  <${Card} title=${t("membership.keep_group")}><p>${t("membership.keep_group_hint", others)}</p><//>`;
 
 const SetUpAgain = () => html`
   <${Card} title=${t("setup.again")}><p>${t("membership.again_hint")}</p>
@@ -107,19 +118,20 @@ function JoinDialog({ hasRole, close, joined }) {
       <${Password} autofocus=${hasRole} /><//>`;
 }
 
-function AloneDialog({ close, reload }) {
+function AloneDialog({ isSplit, close, reload }) {
   const preview = useQuery(() => read("PreviewGoingOnAlone"), []);
   const submit = ({ password }) => change("GoOnAlone", undefined, {}, password);
   const title = t("membership.go_on_alone");
   return html`
     <${FormDialog} title=${title} action=${title} danger disabled=${!preview.data}
       close=${close} submit=${submit} reload=${reload}>
-      <${QueryResult} result=${preview}>${(found) => html`<${OwnCopy} ...${found} />`}<//>
+      <${QueryResult} result=${preview}>${(found) => html`<${OwnCopy} found=${found} isSplit=${isSplit} />`}<//>
       <${Password} /><//>`;
 }
 
 /** What the box would serve alone, from a response of PreviewGoingOnAlone. */
-function OwnCopy({ asOf, files, filesChecked, filesLacking, bucketsLacking, clusterFiles }) {
+function OwnCopy({ found, isSplit }) {
+  const { asOf, files, filesChecked, filesLacking, bucketsLacking, clusterFiles } = found;
   const isCounted = filesChecked >= files;
   const sentences = [t("alone.files", { n: files })];
   if (!isCounted) sentences.push(t("alone.checked", { n: filesChecked }));
@@ -131,9 +143,10 @@ function OwnCopy({ asOf, files, filesChecked, filesLacking, bucketsLacking, clus
   }
   if (clusterFiles !== null) sentences.push(t("alone.cluster_files", { n: clusterFiles }));
   const lacksFiles = filesLacking > 0 || bucketsLacking.length > 0 || clusterFiles > files;
+  const dated = asOf ? t("alone.as_of", { when: dateTime(asOf) }) : t("alone.undated");
   return html`<div class="stack">
     <${Notice} kind=${lacksFiles ? "warn" : ""}>${sentences.join(" ")}<//>
-    <p>${asOf ? t("alone.as_of", { when: dateTime(asOf) }) : t("alone.undated")} ${t("alone.rights")}</p>
+    <p>${isSplit ? t("alone.split") : `${dated} ${t("alone.rights")}`}</p>
     <p>${t("alone.one_copy")}</p></div>`;
 }
 
