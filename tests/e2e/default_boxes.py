@@ -147,6 +147,22 @@ def open_panel(page: Page, name: str) -> None:
     see_title(page, f"shell.{name}")
 
 
+def card(page: Page, name: str) -> Locator:
+    return page.locator(".node-cards > li", has=page.get_by_role("heading", name=name, exact=True))
+
+
+def see_closed(dialog: Locator) -> None:
+    """Wait until a submitted dialog closes. If it shows an error instead, fail with that text."""
+    error = dialog.page.locator("form > .error")
+    expect(dialog.filter(has_not=error)).to_have_count(0, timeout=SLOW_MS)
+    assert dialog.locator(error).all_inner_texts() == []
+
+
+def see_health(page: Page, key: str) -> None:
+    open_panel(page, "overview")
+    expect(page.get_by_role("heading", name=t(key))).to_be_visible(timeout=SLOW_MS)
+
+
 def claim(page: Page, box: Box, name: str) -> None:
     code = box.setup_code()
     page.goto(f"http://{name}/")

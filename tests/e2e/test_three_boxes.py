@@ -10,7 +10,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import Locator, Page, expect, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 from tests.cluster.machines import Machine, home_network
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, launch, opened, picture
@@ -18,12 +18,15 @@ from tests.e2e.default_boxes import (
     CONTENT,
     SLOW_MS,
     Box,
+    card,
     chromium_on,
     claim,
     download,
     open_bucket,
     open_panel,
     press,
+    see_closed,
+    see_health,
     set_up,
     t,
     type_into,
@@ -60,17 +63,6 @@ def look(page: Page, name: str) -> None:
         picture(page, f"three-boxes-{name}-{width}")
 
 
-def card(page: Page, name: str) -> Locator:
-    return page.locator(".node-cards > li", has=page.get_by_role("heading", name=name, exact=True))
-
-
-def see_closed(dialog: Locator) -> None:
-    """Wait until a submitted dialog closes. If it shows an error instead, fail with that text."""
-    error = dialog.page.locator("form > .error")
-    expect(dialog.filter(has_not=error)).to_have_count(0, timeout=SLOW_MS)
-    assert dialog.locator(error).all_inner_texts() == []
-
-
 def add(page: Page, box: Box, location: str, name: str, is_second: bool = False) -> None:
     code = box.setup_code()
     open_panel(page, "nodes")
@@ -87,11 +79,6 @@ def add(page: Page, box: Box, location: str, name: str, is_second: bool = False)
     see_closed(dialog)
     expect(listed.get_by_role("button", name=t("nearby.take_in"))).to_have_count(0)
     expect(card(page, name)).to_contain_text(location, timeout=SLOW_MS)
-
-
-def see_health(page: Page, key: str) -> None:
-    open_panel(page, "overview")
-    expect(page.get_by_role("heading", name=t(key))).to_be_visible(timeout=SLOW_MS)
 
 
 def remove_lost_node(page: Page, name: str, copies: int) -> None:
