@@ -43,6 +43,7 @@ Stops = Callable[[NodeId, str, RpcRequest], bool]
 """A predicate on (receiver, endpoint, request) that selects the calls that a `Hold` delays."""
 
 WRITE_BUFFER_BYTES: Final = 256 * 1024
+REDIAL_SECONDS: Final = 3.0
 _WIRE: Final = contextvars.Context()
 """Context for data in flight. It belongs to no process, so data arrives even if its sender dies."""
 
@@ -267,6 +268,10 @@ class SimNetwork:
     """Pairs of nodes whose link is reported as relayed. It is still carried directly."""
     uplink_bytes: Counter[NodeId] = field(default_factory=Counter)
     """What each node has sent."""
+    on_join: Callable[[NodeId], None] = lambda node: None
+    """Called when a node has started, before it has a link."""
+    refuses: Callable[[NodeId, NodeId], bool] = lambda one, other: False
+    """Whether two nodes refuse a link with each other. They keep trying."""
     _uplink_free_at: dict[NodeId, float] = field(default_factory=dict)
     _nodes: dict[NodeId, SimPeers] = field(default_factory=dict)
     _cut: set[tuple[NodeId, NodeId]] = field(default_factory=set)
@@ -285,6 +290,7 @@ class SimNetwork:
 
     def join(self, peers: SimPeers) -> None:
         self._nodes[peers.node] = peers
+        self.on_join(peers.node)
         for other in self._nodes:
             if other != peers.node:
                 self._connect_later(peers.node, other)
@@ -448,6 +454,9 @@ class SimNetwork:
             return
         if other in here.links or one in there.links or here.process.frozen or there.process.frozen:
             return self._connect_later(one, other)
+        if self.refuses(one, other):
+            self.loop.call_later(REDIAL_SECONDS, self._connect_later, one, other, context=_WIRE)
+            return
         first, second = SimLink(self, here, there), SimLink(self, there, here)
         first.other, second.other = second, first
         here.links[other], there.links[one] = first, second

@@ -170,7 +170,7 @@ async def _work(workload: Workload, seed: int, runs: list[tuple[Run, FaultInject
         await check()
     if workload.rest is not None:
         await workload.rest(run)
-    if seed % ALIKE_EVERY == 0:
+    if seed % ALIKE_EVERY == 0 and not run.wrong:
         await alike(run)
     run.wrong += broken_indexes(run)
 

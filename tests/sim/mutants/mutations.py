@@ -47,6 +47,7 @@ from garage_lite.core.workers.table import cascade
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
 from tests.sim.mutants.deletions import DELETIONS
 from tests.sim.mutants.forwarding import FORWARDING
+from tests.sim.mutants.membership import MEMBERSHIP
 from tests.sim.mutants.object_lock import OBJECT_LOCK
 from tests.sim.mutants.one_block import ONE_BLOCK
 from tests.sim.mutants.patches import MP, around, both, named, nothing, pass_over, setting
@@ -674,4 +675,5 @@ MUTANTS: Final[Sequence[Mutant]] = (
     *OBJECT_LOCK,
     *FORWARDING,
     *DELETIONS,
+    *MEMBERSHIP,
 )

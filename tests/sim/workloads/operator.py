@@ -38,7 +38,7 @@ class Operator:
     async def ask(self, number, operation, parameters=None):
         for node in self.run.cluster.up():
             if self._contexts.get(node.number, (None,))[0] is not node.running:
-                self._contexts[node.number] = node.running, await node.run(_serve_admin)
+                self._contexts[node.number] = node.running, await node.run(_start_admin)
         context = self._contexts[number][1]
         return await self.run.cluster.nodes[number].run(
             lambda _: call(context, operation, parameters)
@@ -98,9 +98,7 @@ class Operator:
         if action["name"] == "give_up_data":
             self._accept_risk()
         for each in action["calls"]:
-            body = json.loads(each["body"])
-            parameters = each["query"] | {"body": body} if each["query"] else body
-            await self.ask(number, each["operation"], parameters or None)
+            await self.ask(number, each["operation"], parameters_of(each))
 
     async def remove_lost(self, number):
         """Do as the console's dialog "This box is gone" does, whatever risk it names."""
@@ -121,7 +119,7 @@ class Operator:
         cluster = self.run.cluster
         roles = cluster.nodes[number].running.layout.history.current.roles
         changes = [{"id": node.hex(), "remove": True} for node in cluster.ids(sorted(self.lost))]
-        changes += [_role(node) for node in cluster.up() if node.id not in roles]
+        changes += [role_change(node) for node in cluster.up() if node.id not in roles]
         self._note("layout remove")
         if is_risky := len(self.lost) > 1:
             self._accept_risk()
@@ -132,7 +130,7 @@ class Operator:
         """Give a box a role. That may be refused if uploads would need it while it is unusable."""
         self._note("layout assign")
         try:
-            await self._apply(number, [_role(node)])
+            await self._apply(number, [role_change(node)])
         except AdminError as refusal:
             roles = self.run.cluster.nodes[number].running.layout.history.current.roles
             if len(roles) > 1 or "would stop uploads" not in refusal.line:
@@ -168,7 +166,13 @@ def _needs_attention(found):
     return found["notices"] or any(one["kind"] != "lifecycle_paused" for one in found["troubles"])
 
 
-def _role(node):
+def parameters_of(call):
+    """Return the parameters of one call of an action that `troubles` offers."""
+    body = json.loads(call["body"])
+    return (call["query"] | {"body": body} if call["query"] else body) or None
+
+
+def role_change(node):
     return {"id": node.id.hex(), "zone": f"zone{node.number}", "capacity": CAPACITY, "tags": []}
 
 
@@ -182,7 +186,11 @@ def _to_turn_on(found):
     }
 
 
-async def _serve_admin(node):
+async def _start_admin(node):
+    return serve_admin(node)
+
+
+def serve_admin(node):
     """Serve the admin operations to the peers, as on a box that was set up in the browser."""
     node.layout.grows = True
     context = replace(admin_context(node, _NO_MESH), mesh=None)

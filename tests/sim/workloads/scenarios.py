@@ -17,6 +17,7 @@ from tests.sim.workloads import (
     absences,
     batches,
     completions,
+    dead_ends,
     directed,
     forwarding,
     layout_changes,
@@ -143,6 +144,22 @@ SCENARIOS: Final[dict[str, Workload]] = {
     ),
     "recent writes are given up": Workload(
         removed_boxes.recent_writes_are_given_up, (), (), nodes=(3,), seeds=20
+    ),
+    "one box declares the others gone": Workload(
+        dead_ends.one_box_declares_the_others_gone, (), (), nodes=(3,), seeds=4
+    ),
+    "an unplugged box is declared gone": Workload(
+        dead_ends.an_unplugged_box_is_declared_gone, (), (), nodes=(2,), copies=(2,), seeds=4
+    ),
+    "a removed box gets a role": Workload(
+        dead_ends.a_removed_box_gets_a_role, (), (), nodes=(3,), seeds=2
+    ),
+    "the majority joins one box": Workload(
+        dead_ends.the_majority_joins_one_box, (), (), nodes=(3,), seeds=2
+    ),
+    "any button": Workload(dead_ends.owners_press_any_button, (), (), nodes=(3, 3, 4), seeds=50),
+    "any button, two boxes": Workload(
+        dead_ends.owners_press_any_button, (), (), nodes=(2,), copies=(2,), seeds=25
     ),
     "a box retires": Workload(
         layout_changes.a_box_retires, (), (), nodes=(3,), copies=(1, 2, 3, 3), spare=1, seeds=15
