@@ -68,6 +68,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_full_metadata.py",
         "tests/sim/cases/test_losses.py",
         "tests/sim/cases/test_dead_nodes.py",
+        "tests/sim/cases/test_dead_ends.py",
         "tests/sim/cases/test_space.py",
         "tests/sim/cases/test_long_links.py",
         "tests/sim/cases/test_long_reads.py",

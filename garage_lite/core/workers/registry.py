@@ -114,7 +114,7 @@ class Workers:
         for number in range(1, RESYNC_WORKERS_MAX + 1):
             self.runner.add(ResyncWorker(self.resync, number, self.variables))
         self.runner.add(self.scrub)
-        self.drain = DrainWatch(store, layout)
+        self.drain = DrainWatch(store, layout, self._has_offered_all_blocks)
         self.runner.add(self.drain)
         self.block_moves = BlockMoveWorker(store, layout, state, self.resync)
         self.runner.add(self.block_moves)
@@ -320,6 +320,9 @@ class Workers:
         tracker.round += 1  # A walk that is under way has passed some of those blocks.
         await tracker.update()
         await self.block_moves.walk_others_partitions()
+
+    def _has_offered_all_blocks(self) -> bool:
+        return not (self.block_moves.has_partitions_left() or self.resync.length)
 
     def _is_presence_check_running(self) -> bool:
         return self._presence is not None and not self._presence.is_done

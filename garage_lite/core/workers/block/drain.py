@@ -3,15 +3,20 @@
 The node's rows have been handed off once no active layout version includes it. The resync workers
 then hand off its blocks one by one. When no block is left, and no note of a reference that is still
 to be checked (orphan_refs.py), the node can be shut down.
+
+Blocks that set-aside rows need stay after their handoff. They do not count, or such a node would
+never finish retiring.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.block.orphan_refs import has_unchecked_references
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
@@ -26,8 +31,15 @@ class DrainWatch:
 
     name = "Drain watch worker"
 
-    def __init__(self, store: BlockStore, layout: ClusterLayout) -> None:
+    def __init__(
+        self,
+        store: BlockStore,
+        layout: ClusterLayout,
+        has_offered_all: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`has_offered_all` returns whether no block is queued for its handoff, or yet to be."""
         self._store = store
+        self._has_offered_all = has_offered_all
         self._layout = layout
         self._first_leaf: dict[str, int] = {}
         """The leaf in which a block was last seen, by data directory."""
@@ -58,13 +70,19 @@ class DrainWatch:
         return WorkerProgress(freeform=() if self.empty is None else (messages[self.empty],))
 
     async def _any_block(self) -> bool:
-        """Return whether any block remains. Raises StorageFailed."""
+        """Return whether any block remains to be handed off. Raises StorageFailed."""
         for directory in self._store.files.directories:
             leaf = self._first_leaf.pop(directory.path, 0)
             while (found := await self._store.files.next_leaf(directory, leaf)) is not None:
                 number, copies = found
-                if any(not copy.name.corrupted for copy in copies):
+                blocks = [copy.name.block for copy in copies if not copy.name.corrupted]
+                if blocks and await self._stays_for_set_aside_rows(blocks[0]):
+                    return False  # So do all others. Asking for each would read all those rows.
+                if blocks:
                     self._first_leaf[directory.path] = number
                     return True
                 leaf = number + 1
         return False
+
+    async def _stays_for_set_aside_rows(self, block: BlockHash) -> bool:
+        return await self._store.is_set_aside(block) and self._has_offered_all()

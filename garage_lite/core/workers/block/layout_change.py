@@ -158,6 +158,10 @@ class BlockMoveWorker:
         await self._save()
         self._wake.set()
 
+    def has_partitions_left(self) -> bool:
+        """Return whether the blocks of some gained or lost partition are yet to be queued."""
+        return bool(self._changed())
+
     def has_unchecked_partitions(self) -> bool:
         """Return whether blocks of a gained partition may be missing without being queued.
 

@@ -1,0 +1,49 @@
+"""Dead ends that the workload "any button" has found."""
+
+import asyncio
+
+from tests.sim.harness.loop import fast_forward
+from tests.sim.harness.simulation import Workload, simulate
+from tests.sim.workloads.buttons import Boxes
+
+
+def play(story, boxes):
+    async def drive(run):
+        async with Boxes.begin(run) as made:
+            await story(made)
+
+    simulate(Workload(drive, (), (), nodes=(boxes,), copies=(min(boxes, 3),)), 1)
+
+
+async def state_of(boxes, box):
+    return (await boxes.membership(box))["state"]
+
+
+async def split_and_join(boxes):
+    """Leave the second of two boxes as a member with set-aside rows, and blocks that they hold."""
+    a, b = boxes.all
+    boxes.cut_off(a)
+    await asyncio.sleep(20)
+    assert await boxes.these_boxes_are_gone(a) and await boxes.these_boxes_are_gone(b)
+    await boxes.uploads.add_each_size(b)
+    boxes.heal()
+    assert await boxes.join_by_invitation(b, a)
+    await asyncio.sleep(30)
+    assert await state_of(boxes, b) == "member"
+
+
+def test_a_box_with_set_aside_rows_retires_once_it_has_handed_over_its_blocks():
+    async def story(boxes):
+        a, b = boxes.all
+        await split_and_join(boxes)
+        assert await boxes.retire(a, b)
+        await boxes.cluster.until(lambda: b.id not in boxes.history(b).nodes())
+        boxes.cut_off(a)
+        await fast_forward(120)
+        assert await state_of(boxes, b) == "retiring"
+        boxes.heal()
+        await fast_forward(1500)
+        assert await state_of(boxes, b) == "retired"
+        await boxes.uploads.check([a, b])
+
+    play(story, 2)
