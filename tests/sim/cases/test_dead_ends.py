@@ -47,3 +47,16 @@ def test_a_box_with_set_aside_rows_retires_once_it_has_handed_over_its_blocks():
         await boxes.uploads.check([a, b])
 
     play(story, 2)
+
+
+def test_the_only_box_finishes_joining_when_a_retired_box_invites_it():
+    async def story(boxes):
+        a, b = boxes.all
+        assert await boxes.retire(a, b)
+        await asyncio.sleep(30)
+        assert await boxes.join_by_invitation(a, b)
+        await asyncio.sleep(10)
+        found = await boxes.membership(a)
+        assert (found["state"], found["isJoining"]) == ("alone", False)
+
+    play(story, 2)

@@ -264,7 +264,8 @@ class NodeMembership:
             layout, request = self._layout, self._request
             if request is None or request.step is not JoinStep.TAKE_ROLE:
                 return
-            if layout.compared_peers.isdisjoint(layout.lookup.nodes):
+            is_whole_group = layout.single_node and self._node in request.history.current.roles
+            if not is_whole_group and layout.compared_peers.isdisjoint(layout.lookup.nodes):
                 return  # The group may have a newer layout.
             current = layout.history.current
             if request.role is not None and self._node not in current.roles:
