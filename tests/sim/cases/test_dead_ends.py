@@ -60,3 +60,26 @@ def test_the_only_box_finishes_joining_when_a_retired_box_invites_it():
         assert (found["state"], found["isJoining"]) == ("alone", False)
 
     play(story, 2)
+
+
+def test_a_joining_box_does_not_follow_its_former_group_again():
+    """It has no rows after its restart, and the former group has the higher layout version."""
+
+    async def story(boxes):
+        a, b, c = boxes.all
+        boxes.cut_off(a)
+        await asyncio.sleep(20)
+        assert await boxes.these_boxes_are_gone(a) and await boxes.these_boxes_are_gone(b)
+        assert await boxes.retire(b, c)
+        await asyncio.sleep(30)
+        boxes.heal()
+        assert await boxes.join_by_invitation(c, a)
+        boxes.cut_off(a)
+        await asyncio.sleep(15)
+        boxes.heal()
+        await asyncio.sleep(40)
+        layouts = [boxes.layout_text(box) for box in boxes.all]
+        assert layouts == ["3: [0, 2]", "3: [1]", "3: [0, 2]"]
+        await boxes.uploads.check(boxes.all)
+
+    play(story, 3)

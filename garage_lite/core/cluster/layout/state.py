@@ -168,6 +168,8 @@ class ClusterLayout:
         """Returns a node's last known feature level."""
         self.has_no_rows: Callable[[NodeId], Awaitable[bool]] = _not_known
         """Asks a peer whether it has no rows outside the catalog."""
+        self.has_chosen_group: Callable[[], bool] = lambda: False
+        """Returns whether this node has joined its group again, and so stays even without rows."""
         self.on_other_group: Callable[[], None] = lambda: None
         """Called whenever a history arrives that belongs to another group."""
         self._newest_accepted = 0
@@ -461,7 +463,8 @@ class ClusterLayout:
         forks = self.history.forks(other)
         if not forks and other.forks(self.history, retired=True):
             return  # Merging could replace the retired version that shows the fork to its sender.
-        if (passed := self.history.forks(other, retired=True)) and has_data(self._replica.store):
+        passed = self.history.forks(other, retired=True)
+        if passed and (self.has_chosen_group() or has_data(self._replica.store)):
             forks = passed  # A higher number does not say which group has the right data.
         is_left_out = not forks and self._rejects_removal(other, sender)
         if not (forks or is_left_out or self.is_frozen):
