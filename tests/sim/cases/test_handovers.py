@@ -27,8 +27,8 @@ from tests.sim.cases.removals import (
     troubles,
 )
 from tests.sim.harness.blocks import stored_blocks
+from tests.sim.harness.exports import set_aside_files
 from tests.sim.harness.loop import fast_forward
-from tests.sim.harness.set_aside_rows import set_aside_files
 from tests.sim.workloads.absences import pass_days
 from tests.sim.workloads.directed import change, holding
 from tests.sim.workloads.layout_changes import acknowledged, losing, settled, skip

@@ -23,8 +23,8 @@ from tests.sim.cases.removals import (
 )
 from tests.sim.cases.scripted import ABSENT
 from tests.sim.harness.blocks import stored_blocks
+from tests.sim.harness.exports import set_aside_files, set_aside_folders
 from tests.sim.harness.loop import fast_forward
-from tests.sim.harness.set_aside_rows import set_aside_files, set_aside_folders
 from tests.sim.workloads.absences import pass_days
 from tests.sim.workloads.directed import SYNC, change, holding
 from tests.sim.workloads.layout_changes import drained, losing, settled
@@ -176,7 +176,7 @@ def test_a_role_takes_no_node_out_of_a_majority():
         await asyncio.sleep(40)  # It meets the other group first.
         await c.start()
         await asyncio.sleep(120)
-        assert not set_aside_folders(b)
+        assert not set_aside_folders(b.files)
         assert await b.run(get_or_none, run.bucket, "b") == ONLY_B
 
     play(drive)
@@ -267,7 +267,7 @@ def test_deleting_the_set_aside_rows_frees_only_the_blocks_that_only_they_need()
         await a.start()
         await fast_forward(1500)
         assert set(stored_blocks(a)) == set(stored_blocks(b))
-        assert not set_aside_folders(a) and not await troubles(operator, 0)
+        assert not set_aside_folders(a.files) and not await troubles(operator, 0)
 
     play(drive)
 
@@ -280,7 +280,7 @@ def test_set_aside_rows_that_are_damaged_keep_every_block():
         await operator.ask(0, "JoinClusterAgain", {})
         await until_one_cluster(run)
         await a.stop()
-        folder = f"{set_aside_folders(a)[0]}/metalog"
+        folder = f"{set_aside_folders(a.files)[0]}/metalog"
         for name in a.files.names(folder):
             if name.startswith(("log-", "segment-")):
                 a.files.remove(f"{folder}/{name}")
@@ -353,7 +353,7 @@ def test_a_retired_node_joins_without_setting_anything_aside():
         assert preview["clusterFiles"] == 3
         await c.run(lambda node: node.membership.join(history(a)))
         await until_one_cluster(run)
-        assert c.id in history(a).current.roles and not set_aside_folders(c)
+        assert c.id in history(a).current.roles and not set_aside_folders(c.files)
 
     play(drive)
 

@@ -12,7 +12,7 @@ from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
 from tests.sim.harness.clients import CLIENT_SECONDS, WrongContent, content_of, etag_of
 from tests.sim.harness.cluster import NodeDied
-from tests.sim.harness.stored_versions import parts_of, row_of, stored_parts
+from tests.sim.harness.stored_versions import parts_of, row_of, set_aside_parts, stored_parts
 from tests.sim.harness.version_model import Listed, VersionModel
 from tests.support.objects import Bytes, get, put
 
@@ -171,7 +171,8 @@ class CheckedBucket:
 
     def check_only_copies(self, node, members):
         """Check that a removed node keeps what it had of the versions that `members` lack."""
-        erased = self._stored_before_leaving[node] - stored_parts(node, self.id)
+        kept = stored_parts(node, self.id) | set_aside_parts(node, self.id)
+        erased = self._stored_before_leaving[node] - kept
         elsewhere = self._stored_on(members)
         for version in self._lost:
             parts = self._parts_of(version)

@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import functools
+import itertools
 import random
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Any, Final, TypeVar
@@ -351,9 +352,9 @@ class Cluster:
 
     def _all_connected(self) -> bool:
         return all(
-            node.running is not None
-            and len(node.running.cluster.peers.connected()) == len(self.up()) - 1
-            for node in self.up()
+            other.id in node.running.cluster.peers.connected()
+            or self.network.refuses(node.id, other.id)
+            for node, other in itertools.permutations(self.up(), 2)
         )
 
     async def until(

@@ -29,8 +29,8 @@ class StoredRows:
 
     def __init__(self, files, folder=METADATA):
         files = files.copy()
-        self._rows = ReadableRows(files, f"{folder}/metalog", SUFFIX_BYTES)
-        self._blocks = ReadOnlyBlocks(files, [DATA], self._rows.get)
+        self.rows = ReadableRows(files, f"{folder}/metalog", SUFFIX_BYTES)
+        self._blocks = ReadOnlyBlocks(files, [DATA], self.rows.get)
 
     def has_block(self, block):
         with suppress(StorageFailed):
@@ -53,9 +53,25 @@ class StoredRows:
                         found.add(value_of(b"".join([piece async for piece in content.chunks])))
         return found
 
+    async def current_files(self, bucket):
+        """Return the content of each current file of a bucket, by key."""
+        source = OfflineSource(self.rows, self._blocks, bucket.id.hex(), ClusterKeys())
+        found = {}
+        async for entry in entries(source):
+            if entry.current and entry.version.has_data:
+                content = await source.read(entry, True, None)
+                found[entry.key.decode()] = b"".join([bytes(one) async for one in content.chunks])
+        return found
+
     def _sources(self, blocks):
-        buckets = [bucket.hex() for bucket in bucket_names(self._rows)]
-        return [OfflineSource(self._rows, blocks, name, ClusterKeys()) for name in buckets]
+        buckets = [bucket.hex() for bucket in bucket_names(self.rows)]
+        return [OfflineSource(self.rows, blocks, name, ClusterKeys()) for name in buckets]
+
+
+async def set_aside_files(node, bucket):
+    """Return the content of each current file in the node's only set-aside rows, by key."""
+    (folder,) = set_aside_folders(node.files)
+    return await StoredRows(node.files, folder).current_files(bucket)
 
 
 class _AnyBlocks:

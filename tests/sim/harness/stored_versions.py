@@ -22,7 +22,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.clients import content_of, etag_of
-from tests.sim.harness.convergence import raw_rows
+from tests.sim.harness.exports import StoredRows, set_aside_folders
 
 INLINE_BYTES_MAX = 3072
 ROW, CONTENT_ROW, BLOCK = "row", "content row", "block"
@@ -53,11 +53,22 @@ def parts_of(version, block_bytes):
 
 def stored_parts(node, bucket):
     """Return a running node's blocks, and its rows of the bucket's versions."""
+    blocks = {Part(BLOCK, name) for name in stored_blocks(node)}
+    return blocks | _row_parts(node.running.metadata, bucket)
 
+
+def set_aside_parts(node, bucket):
+    """Return a node's set-aside rows of the bucket's versions."""
+    stores = [StoredRows(node.files, folder).rows for folder in set_aside_folders(node.files)]
+    return {part for store in stores for part in _row_parts(store, bucket)}
+
+
+def _row_parts(store, bucket):
     def rows(prefix):
-        return raw_rows(node.running, prefix, after_prefix(prefix))
+        batches = store.scan(prefix, after_prefix(prefix))
+        return {key: value for batch in batches for key, value in zip(*batch, strict=True)}
 
-    parts = {Part(BLOCK, name) for name in stored_blocks(node)}
+    parts = set()
     for row, value in rows(in_bucket(Table.OBJECT, bucket)).items():
         version = ObjectVersion.decode(timestamp_of(row), value)
         if version.removed:

@@ -21,6 +21,7 @@ from garage_lite.core.workers.block.resync import failed_entries
 from tests.sim.harness import faults
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.convergence import alike, at_rest, left_over, raw_rows, unsettled_layouts
+from tests.sim.harness.exports import set_aside_folders
 from tests.sim.harness.history import Outcome
 from tests.sim.harness.stored_versions import stored_parts
 from tests.sim.workloads.directed import SYNC, change, holding, of_size, small
@@ -69,6 +70,19 @@ async def acknowledged(run):
     await run.cluster.until(holds)
 
 
+def keep_apart(run, removed):
+    """Let the removed boxes reach every box but each other, until one has joined again.
+
+    Together they could be a majority, which serves its own files. dead_ends.py covers that.
+    """
+    by_id = {node.id: node for node in removed}
+
+    def is_apart(node):
+        return node in by_id and not set_aside_folders(by_id[node].files)
+
+    run.cluster.network.refuses = lambda one, other: is_apart(one) and is_apart(other)
+
+
 def with_owner(drive):
     """Let the owner work before and after a scenario, and then switch the removed nodes on."""
 
@@ -76,6 +90,7 @@ def with_owner(drive):
         owner = await Owner.begin(run)
         await drive(run)
         await owner.work_for_days(members(run))
+        keep_apart(run, [node for node in run.cluster.nodes if not node.is_up])
         await run.cluster.mend()
         await asyncio.sleep(25)
         await owner.check()

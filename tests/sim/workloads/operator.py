@@ -127,24 +127,8 @@ class Operator:
         await self.ask(number, "ClusterLayoutSkipDeadNodes", request)
 
     async def give_role(self, number, node):
-        """Give a box a role. That may be refused if uploads would need it while it is unusable."""
         self._note("layout assign")
-        try:
-            await self._apply(number, [role_change(node)])
-        except AdminError as refusal:
-            roles = self.run.cluster.nodes[number].running.layout.history.current.roles
-            if len(roles) > 1 or "would stop uploads" not in refusal.line:
-                raise
-            self.run.seen.append(f"refused: {refusal.line}")
-            await self.ask(number, "RevertClusterLayout")
-
-    async def empty_if_outdated(self, node):
-        """Start a box with empty disks if its old data keeps it from taking up its role."""
-        if node.is_outdated:
-            self._note("start empty")
-            await node.stop()
-            self.run.cluster.empty(node.number)
-            await node.start()
+        await self._apply(number, [role_change(node)])
 
     async def _apply(self, number, changes):
         version = self.run.cluster.nodes[number].running.layout.history.current.number + 1

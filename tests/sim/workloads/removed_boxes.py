@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from tests.sim.workloads.directed import SYNC, change, holding
-from tests.sim.workloads.layout_changes import acknowledged, losing, settled
+from tests.sim.workloads.layout_changes import acknowledged, keep_apart, losing, settled
 from tests.sim.workloads.operator import Operator
 from tests.sim.workloads.owner import Owner, members, wait_days
 
@@ -76,13 +76,13 @@ async def _switch_on(run, owner, operator, gone):
     """Bring the first box back in the way that the seed selects, and later the others."""
     first, way = gone[0], RETURNS[run.cluster.seed % len(RETURNS)]
     run.seen.append(f"node {first.number}{way.__name__.replace('_', ' ')}")
+    keep_apart(run, gone)
     await way(run, operator, first)
     await asyncio.sleep(RETURN_SECONDS)
+    await first.restarted()
     if first in members(run):
-        owner.check_only_copies(first)
         with owner.allowing_failures():
             await owner.check()
-        await operator.empty_if_outdated(first)
         await settled(run)
     await run.cluster.mend()
     await asyncio.sleep(RETURN_SECONDS)
@@ -91,8 +91,7 @@ async def _switch_on(run, owner, operator, gone):
     await wait_days(0.6, 0.6)  # Rules apply to revived markers, and unused blocks are deleted.
     await owner.check()
     for node in gone:
-        if node not in members(run):
-            owner.check_only_copies(node)
+        owner.check_only_copies(node)
 
 
 # --- workloads
