@@ -169,8 +169,8 @@ def _page(
     tiles = [
         f'<label class="choice"><input type="radio" name="purpose" value="{purpose}"'
         f' data-name="{proposed}"{" checked" if purpose == chosen else ""}><span>'
-        f"<strong>{escape(t(f'bucket.for_{purpose}'))}</strong>"
-        f'<span class="soft">{escape(t(f"bucket.for_{purpose}_hint", days=KEPT_DAYS))}</span>'
+        f"<strong>{escape(t(f'purpose.{purpose}'))}</strong>"
+        f'<span class="soft">{escape(t(f"purpose.{purpose}_hint", days=KEPT_DAYS))}</span>'
         "</span></label>"
         for purpose, proposed in PURPOSES.items()
     ]
@@ -181,7 +181,7 @@ def _page(
         '<form class="card stack wide" method="post" action="/setup/bucket">'
         f"<fieldset><legend>{escape(t('bucket.purpose'))}</legend>"
         f'<div class="stack"><div class="choices">{common}</div><details{" open" * is_open}>'
-        f"<summary>{escape(t('bucket.for_applications'))}</summary>"
+        f"<summary>{escape(t('purpose.applications'))}</summary>"
         f'<div class="choices">{others}</div></details></div></fieldset>'
         + field(
             "bucket",
