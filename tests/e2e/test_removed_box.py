@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pytest
 from botocore.exceptions import ClientError
-from playwright.sync_api import Browser, Page, expect
+from playwright.sync_api import Browser, Page, Route, expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.cluster.agreement import settle
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import confirm, opened
+from tests.e2e.browser import Watched, confirm, opened
+from tests.e2e.conftest import ConsoleNode
 from tests.e2e.default_boxes import (
     CONTENT,
     SLOW_MS,
@@ -162,3 +163,68 @@ def test_a_retired_box_joins_again(homes: list[Home]) -> None:
     join_again(retired.page, invite(staying.page))
     expect(card(staying.page, "parents")).to_contain_text("Online", timeout=SLOW_MS)
     assert download(retired.page, "shared.bin") == CONTENT
+
+
+# --- answers that two boxes with every file never give
+
+OUTDATED = {
+    "state": "outdated",
+    "choices": ["go_on_alone", "join_again", "set_up_again"],
+    "otherGroup": [],
+    "hasRole": True,
+    "isJoining": False,
+    "error": None,
+    "setAside": [],
+}
+
+
+def test_the_dialog_says_what_a_partial_copy_lacks(page: Page, node: ConsoleNode) -> None:
+    preview = {"asOf": None, "files": 9000, "filesChecked": 2000, "filesLacking": 500}
+    preview |= {"bucketsLacking": ["taxes"], "clusterFiles": 12_000}
+    page.route("**/v2/GetNodeMembership", lambda route: route.fulfill(json=OUTDATED))
+    page.route("**/v2/PreviewGoingOnAlone", lambda route: route.fulfill(json=preview))
+    page.goto(f"{node.url}/#/nodes/membership")
+    dialog = open_dialog(page, "Go on alone")
+    for words in (
+        "lists 9,000 files",
+        "only 2,000 of them",
+        "500 files will not open",
+        "the bucket taxes are missing",
+        "now have 12,000 files",
+        "whose date it does not know",
+    ):
+        expect(dialog).to_contain_text(words)
+    look(page, "partial-copy")
+    expect(page.locator("[href='/maintenance/again']")).to_have_count(0)  # It is no appliance.
+
+
+def test_the_page_waits_through_the_restart_and_shows_a_failure(
+    watched: tuple[Page, Watched], node: ConsoleNode
+) -> None:
+    page, seen = watched
+    seen.tolerated = [UNAVAILABLE]
+    answers: list[dict[str, Any]] = [{"json": OUTDATED}]
+
+    def restart(route: Route) -> None:
+        answers.append({"status": 503})
+        route.fulfill(body="null")
+
+    page.route("**/v2/GetNodeMembership", lambda route: route.fulfill(**answers[-1]))
+    page.route("**/v2/JoinClusterAgain", restart)
+    page.goto(f"{node.url}/#/nodes/membership")
+    with page.expect_response(lambda response: response.status == 503):
+        agree(open_dialog(page, "Join again"), "Join again")
+    look(page, "restarting")
+    expect(page.get_by_text("The box is restarting")).to_be_visible()
+    expect(page.get_by_role("alert")).to_have_count(0)
+
+    answers.append({"json": OUTDATED | {"state": "retired", "isJoining": True}})
+    see_heading(page, "This box is joining its cluster again")
+    look(page, "joining")
+    page.get_by_text("What else you can do").click()
+    expect(page.get_by_role("button", name="Go on alone")).to_be_visible()
+
+    answers.append({"json": OUTDATED | {"error": "The disk is full."}})
+    expect(page.get_by_role("alert")).to_contain_text("not been able to join: The disk is full.")
+    expect(page.get_by_role("button", name="Join again")).to_be_visible()
+    look(page, "join-failed")
