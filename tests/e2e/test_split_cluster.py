@@ -124,7 +124,7 @@ def files_in(folder: Path) -> list[Path]:
     return [path for path in folder.rglob("*") if path.is_file()]
 
 
-def upload(page: Page, folder: Path) -> None:
+def upload_folder(page: Page, folder: Path) -> None:
     page.bring_to_front()
     open_bucket(page, "files")
     expect(page.get_by_role("button", name="Upload files")).to_be_visible()
@@ -211,14 +211,14 @@ def test_two_groups_become_one_cluster_with_every_file(
     majority, minority, expected = household.majority, household.minority, tmp_path / "expected"
     folder = real_folder(expected / "archive")
     before = received_bytes(cut_off)
-    upload(majority, folder)
+    upload_folder(majority, folder)
     see_health(majority, "health.good")
     first_copy = received_bytes(cut_off) - before
 
     change_routes("add", cut_off, others)
     declare_the_others_gone(minority)
-    upload(minority, new_photos(expected / "garden", 2_000_000))
-    upload(majority, new_photos(expected / "holiday", LACKED_BYTES))
+    upload_folder(minority, new_photos(expected / "garden", 2_000_000))
+    upload_folder(majority, new_photos(expected / "holiday", LACKED_BYTES))
     before = received_bytes(cut_off)
     change_routes("del", cut_off, others)
 
