@@ -83,3 +83,18 @@ def test_a_joining_box_does_not_follow_its_former_group_again():
         await boxes.uploads.check(boxes.all)
 
     play(story, 3)
+
+
+def test_a_box_that_cannot_take_its_role_does_not_keep_a_dead_one_from_being_removed():
+    async def story(boxes):
+        a, b, c = boxes.all
+        assert await boxes.retire(a, c)
+        await asyncio.sleep(30)
+        await boxes.lose(b)
+        assert await boxes.join_by_invitation(c, a)
+        await asyncio.sleep(25)
+        assert await boxes.these_boxes_are_gone(a)
+        await asyncio.sleep(30)
+        assert set(boxes.history(a).current.roles) == {a.id, c.id}
+
+    play(story, 3)

@@ -268,12 +268,21 @@ class NodeMembership:
             is_whole_group = layout.single_node and self._node in request.history.current.roles
             if not is_whole_group and layout.compared_peers.isdisjoint(layout.lookup.nodes):
                 return  # The group may have a newer layout.
-            current = layout.history.current
-            if request.role is not None and self._node not in current.roles:
-                if layout.history.staged_roles().get(self._node) != request.role:
-                    await layout.stage({self._node: request.role})
-                await layout.apply(current.number + 1)
+            if request.role is not None and self._node not in layout.history.current.roles:
+                await self._apply_own_role(request.role)
             await self._store_request(None)
+
+    async def _apply_own_role(self, role: NodeRole) -> None:
+        layout = self._layout
+        number = layout.history.current.number + 1
+        await layout.stage({self._node: role})
+        try:
+            await layout.apply(number)
+        except GarageLiteError:
+            # The obstacle may be a dead node, and a staged change keeps the owner from removing it.
+            if self._node not in layout.history.current.roles:
+                await layout.stage({self._node: None})
+            raise
 
     # --- set-aside rows
 
