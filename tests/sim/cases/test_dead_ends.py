@@ -98,3 +98,31 @@ def test_a_box_that_cannot_take_its_role_does_not_keep_a_dead_one_from_being_rem
         assert set(boxes.history(a).current.roles) == {a.id, c.id}
 
     play(story, 3)
+
+
+def test_a_retired_box_brings_no_bucket_into_the_other_group():
+    """It has no rows of files, and the other group has the higher layout version."""
+
+    async def story(boxes):
+        a, b, c = boxes.all
+        boxes.cut_off(a)
+        await asyncio.sleep(20)
+        for _ in range(2):
+            assert await boxes.these_boxes_are_gone(a) and await boxes.give_role(a, b)
+        assert await boxes.these_boxes_are_gone(a)
+        await b.run(lambda node: node.buckets.create(global_alias="of-the-majority"))
+        assert await boxes.take_over(b, [a.id.hex(), c.id.hex()])
+        await asyncio.sleep(5)
+        assert await boxes.these_boxes_are_gone(b)
+        await asyncio.sleep(30)
+        await boxes.switch_off(b)
+        for one, other in ((a, c), (c, a)):
+            await boxes.admit(one, other)
+        boxes.heal()
+        await asyncio.sleep(20)
+        assert await boxes.join_by_invitation(c, a)
+        await asyncio.sleep(40)
+        assert boxes.layout_text(a) == "7: [0, 2]"
+        assert len(list(a.running.catalog.buckets())) == 2
+
+    play(story, 3)

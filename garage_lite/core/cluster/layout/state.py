@@ -464,7 +464,7 @@ class ClusterLayout:
         if not forks and other.forks(self.history, retired=True):
             return  # Merging could replace the retired version that shows the fork to its sender.
         passed = self.history.forks(other, retired=True)
-        if passed and (self.has_chosen_group() or has_data(self._replica.store)):
+        if passed and self._belongs_to_its_group():
             forks = passed  # A higher number does not say which group has the right data.
         is_left_out = not forks and self._rejects_removal(other, sender)
         if not (forks or is_left_out or self.is_frozen):
@@ -479,6 +479,14 @@ class ClusterLayout:
             await self._note_left_out()
         self.refuse_if_removed()
         raise _fork_error(forks[-1]) if forks else split_error()
+
+    def _belongs_to_its_group(self) -> bool:
+        """Return whether this node must not follow another group that has a higher version.
+
+        A retired node has handed its files over, but still has its group's buckets and keys.
+        """
+        is_retired = self.node in self.history.former_nodes()
+        return is_retired or self.has_chosen_group() or has_data(self._replica.store)
 
     def _rejects_removal(self, other: LayoutHistory, sender: NodeId | None) -> bool:
         """Return whether `other` removes this node's running majority, which was not asked.
