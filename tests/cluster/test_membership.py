@@ -112,6 +112,17 @@ def test_a_banned_node_serves_nothing_until_its_owner_goes_on_alone(cluster, tmp
     assert set(files(cluster, b)) == {"before"}
 
 
+def test_a_banned_node_that_removes_all_others_goes_on_alone(cluster):
+    """Scripts for 0.4.0 have only this request."""
+    a, b, c = cluster.nodes
+    a.asked("RemoveClusterNode", {"id": c.id()})
+    cluster.until(lambda: state(c) == "banned")
+    cluster.until(lambda: len(c.asked("PreviewLostNodeRemoval")["nodes"]) == 2)
+    verdict = c.asked("PreviewLostNodeRemoval")["verdict"]
+    c.asked("RemoveLostNodes", {"nodes": [a.id(), b.id()], "verdict": verdict})
+    assert state(c) == "alone" and set(files(cluster, c)) == {"before"}
+
+
 def test_an_invitation_lifts_the_ban_of_a_node_that_still_has_its_role(cluster):
     a, _, c = cluster.nodes
     a.asked("RemoveClusterNode", {"id": c.id()})

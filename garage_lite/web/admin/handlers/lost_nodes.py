@@ -135,6 +135,9 @@ async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None
                 " Check it again.",
             )
         )
+    others = set(context.layout.history.nodes()) - {context.layout.node}
+    if context.layout.is_removed and lost == others and replacement is None:
+        return await context.membership.go_on_alone()  # That is what the request asks for.
     await _change_roles(context, lost, replacement)
     await _stop_waiting(context, lost)
     # The dialog announces this ban. A node that may have the only copy of a block stays admitted.
