@@ -615,6 +615,17 @@ def test_background_deletions_use_confirmed_settings() -> None:
     }
 
 
+def test_every_deletion_of_a_block_asks_the_set_aside_rows() -> None:
+    deleting = {
+        module.name
+        for module in modules()
+        if within(module.name, ("core.workers", "core.cluster", "web.admin"))
+        for node in nodes(module.tree)
+        if isinstance(node, ast.Attribute) and ast.unparse(node).endswith("files.delete")
+    }
+    assert deleting == {"core.cluster.block.local"}
+
+
 def test_every_module_says_what_it_is() -> None:
     assert not [file.path for file in all_summaries() if file.lacks_docstring]
 

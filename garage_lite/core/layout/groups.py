@@ -36,6 +36,16 @@ def leads_on(old: LayoutHistory, new: LayoutHistory, node: NodeId, handed_over: 
     return not (is_fork or has_gone_on_without_them or old.misses_handover(node, handed_over, new))
 
 
+def abandoned_versions(
+    left: LayoutHistory, own: LayoutHistory, other: LayoutHistory
+) -> tuple[int, ...]:
+    """Return the numbers of the versions in `other` that a node gave up when it went from the
+    history `left` to `own`. They look like ordinary successors, and would lead it back."""
+    theirs = (*other.retired, *other.active)
+    later = (one for one in (*left.retired, *left.active) if one.number > own.current.number)
+    return tuple(one.number for one in later if one in theirs)
+
+
 def counts_on(group: LayoutHistory, node: NodeId, own: LayoutHistory) -> bool:
     """Return whether `node`, which has the history `own`, may have acknowledged writes under a
     version that is still active in `group`. It has not under a version that it never saw."""

@@ -1,12 +1,13 @@
 """Tests of a cluster that one owner has split, and of the ways out for a removed node."""
 
 import asyncio
+import contextlib
 import errno
 from datetime import datetime
 
 import pytest
 
-from garage_lite.core.errors import InvalidArgument, NodeOutdated
+from garage_lite.core.errors import InvalidArgument, NodeError, NodeOutdated
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.sim.cases.removals import (
@@ -197,6 +198,33 @@ def test_a_role_brings_back_one_of_two_removed_nodes_if_the_other_stays_off():
     play(drive)
 
 
+def test_a_role_that_a_node_had_before_its_removal_does_not_make_it_join():
+    async def drive(run):
+        _, b, c, _ = run.cluster.nodes
+        await remove_and_go_on(run, "off")
+        await c.start()
+        await run.cluster.until(lambda: c.is_outdated)
+        run.cluster.isolate([2])
+        await asyncio.sleep(60)
+        c.running.layout.note_other_group(b.id, history(c))
+        await asyncio.sleep(120)
+        assert c.is_outdated and not set_aside_folders(c.files)
+
+    play(drive)
+
+
+def test_a_node_that_has_adopted_its_removal_is_no_part_of_the_others_majority():
+    async def drive(run):
+        c = run.cluster.nodes[2]
+        await remove_and_go_on(run, "off during the change")
+        await c.start()
+        await run.cluster.until(lambda: c.is_outdated)
+        c.running.layout.compared_peers.update(run.cluster.ids((0, 1, 3)))
+        assert c.is_outdated
+
+    play(drive)
+
+
 # --- joining again
 
 
@@ -222,6 +250,45 @@ def test_what_the_smaller_group_deleted_stays_in_the_cluster_that_it_joins():
             assert await state(operator, node.number) == "member"
         assert not a.files.exists("/node/meta/folder-jobs")
         assert (await set_aside_files(a, run.bucket))["a"] == ONLY_A
+
+    play(drive)
+
+
+def test_the_rest_of_its_former_group_does_not_lead_a_node_back():
+    """The smaller group has two nodes and the higher layout version. They join one at a time."""
+
+    async def drive(run):
+        a, b, _, spare = run.cluster.nodes
+        operator = await split(run)
+        await spare.start()
+        await asyncio.sleep(30)
+        await run.cluster.change_layout(0, (0, 3))
+        await run.cluster.until(lambda: history(a).floor == history(spare).floor == 3, 600)
+        await operator.ask(0, "JoinClusterAgain", {})
+        await asyncio.sleep(120)
+        assert history(a).current.number == 1
+        assert await a.run(get_or_none, run.bucket, "b") == ONLY_B
+        await spare.run(lambda node: node.membership.join(history(b)))
+        await until_one_cluster(run)
+        assert await spare.run(get_or_none, run.bucket, "b") == ONLY_B
+
+    play(drive)
+
+
+def test_two_nodes_that_join_each_others_group_at_once_serve_no_empty_bucket():
+    async def drive(run):
+        a, b, c, _ = run.cluster.nodes
+        operator = await split(run)
+        await b.run(lambda node: node.membership.join(history(a)))
+        await operator.ask(0, "JoinClusterAgain", {})
+        await asyncio.sleep(120)
+        for node in (a, b, c):
+            with contextlib.suppress(NodeError):
+                assert await node.run(get_or_none, run.bucket, "kept") == OLD
+        await operator.ask(1, "JoinClusterAgain", {})
+        await until_one_cluster(run)
+        for node in (a, b, c):
+            assert await node.run(get_or_none, run.bucket, "b") == ONLY_B
 
     play(drive)
 
@@ -272,7 +339,8 @@ def test_deleting_the_set_aside_rows_frees_only_the_blocks_that_only_they_need()
     play(drive)
 
 
-def test_set_aside_rows_that_are_damaged_keep_every_block():
+@pytest.mark.parametrize("fault", ["missing files", "read errors"])
+def test_set_aside_rows_that_are_damaged_keep_every_block(fault):
     async def drive(run):
         a = run.cluster.nodes[0]
         operator = await split(run)
@@ -281,9 +349,12 @@ def test_set_aside_rows_that_are_damaged_keep_every_block():
         await until_one_cluster(run)
         await a.stop()
         folder = f"{set_aside_folders(a.files)[0]}/metalog"
-        for name in a.files.names(folder):
-            if name.startswith(("log-", "segment-")):
-                a.files.remove(f"{folder}/{name}")
+        if fault == "read errors":
+            a.files.fail_if(lambda call, path: errno.EIO * (call == "read" and folder in path))
+        else:
+            for name in a.files.names(folder):
+                if name.startswith(("log-", "segment-")):
+                    a.files.remove(f"{folder}/{name}")
         await a.start()
         await fast_forward(1500)
         assert before <= set(stored_blocks(a))

@@ -38,7 +38,12 @@ from garage_lite.core.errors import (
     StaleLayout,
 )
 from garage_lite.core.ids import BlockHash, NodeId, partition_of
-from garage_lite.core.layout.groups import gone_alone, is_storage_majority, left_out_by
+from garage_lite.core.layout.groups import (
+    abandoned_versions,
+    gone_alone,
+    is_storage_majority,
+    left_out_by,
+)
 from garage_lite.core.layout.handover import HandoverRecord, handovers
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.lookup import Lookup
@@ -58,6 +63,8 @@ from garage_lite.core.wire.features import FEATURE_LEVEL, Feature
 log = logging.getLogger(__name__)
 
 ROW: Final = local_row(Table.NODE, b"cluster layout")
+LEFT_ROW: Final = local_row(Table.NODE, b"cluster layout left")
+"""The history that this node had before it last joined a group again."""
 _HANDOVER_ROW: Final = local_row(Table.NODE, b"cluster layout handover")
 SINGLE_NODE_ZONE: Final = "dc1"
 SINGLE_NODE_TAG: Final = "default"
@@ -168,8 +175,6 @@ class ClusterLayout:
         """Returns a node's last known feature level."""
         self.has_no_rows: Callable[[NodeId], Awaitable[bool]] = _not_known
         """Asks a peer whether it has no rows outside the catalog."""
-        self.has_chosen_group: Callable[[], bool] = lambda: False
-        """Returns whether this node has joined its group again, and so stays even without rows."""
         self.on_other_group: Callable[[], None] = lambda: None
         """Called whenever a history arrives that belongs to another group."""
         self._newest_accepted = 0
@@ -182,6 +187,7 @@ class ClusterLayout:
             stored = replace(stored, active=LayoutHistory.fresh(configured).active)
         self._publish(stored)
         self.handover = self._load_handover() if row else HandoverRecord()
+        self._left = self._load_left_history()
         if self.handover.is_outdated:
             log.warning("%s", _LEFT_OUT)
         self._warn_of_other_factors()
@@ -466,6 +472,8 @@ class ClusterLayout:
         passed = self.history.forks(other, retired=True)
         if passed and self._belongs_to_its_group():
             forks = passed  # A higher number does not say which group has the right data.
+        if self._left is not None:
+            forks = forks or abandoned_versions(self._left, self.history, other)
         is_left_out = not forks and self._rejects_removal(other, sender)
         if not (forks or is_left_out or self.is_frozen):
             try:
@@ -483,10 +491,11 @@ class ClusterLayout:
     def _belongs_to_its_group(self) -> bool:
         """Return whether this node must not follow another group that has a higher version.
 
-        A retired node has handed its files over, but still has its group's buckets and keys.
+        A retired node has handed its files over, but still has its group's buckets and keys. A node
+        that has joined again may have no rows yet, but its group was chosen.
         """
         is_retired = self.node in self.history.former_nodes()
-        return is_retired or self.has_chosen_group() or has_data(self._replica.store)
+        return is_retired or self._left is not None or has_data(self._replica.store)
 
     def _rejects_removal(self, other: LayoutHistory, sender: NodeId | None) -> bool:
         """Return whether `other` removes this node's running majority, which was not asked.
@@ -601,6 +610,14 @@ class ClusterLayout:
                 return HandoverRecord.decode(row)
         # Releases up to 0.4.0 keep no record, and adopt a layout before their handover.
         return HandoverRecord(0, self.stores_nothing and has_data(self._replica.store))
+
+    def _load_left_history(self) -> LayoutHistory | None:
+        try:
+            row = self._replica.durable.get(LEFT_ROW)
+            return LayoutHistory.decode(row) if row else None
+        except DamagedRow as error:  # It matters only until that group has joined too, or is gone.
+            log.warning("The layout that this node has left can't be read: %s", error.message)
+            return None
 
     def _advanced(self, history: LayoutHistory, record: HandoverRecord) -> LayoutHistory:
         return history.advanced(self.node, min(self._writing, default=None), record.version)

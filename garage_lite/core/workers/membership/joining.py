@@ -17,7 +17,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.layout.election import VOTE_ROW
-from garage_lite.core.cluster.layout.state import layout_rows
+from garage_lite.core.cluster.layout.state import LEFT_ROW, ROW, layout_rows
 from garage_lite.core.cluster.sync.recovery import JOINED_AGAIN, recovery_state
 from garage_lite.core.cluster.table.node_state import NodeState, state_row
 from garage_lite.core.codec import decode, encode, row_decoder
@@ -97,7 +97,8 @@ async def reset_if_requested(
         )
     await set_aside.move_into(request.name, JOB_FOLDERS)
     await _drop_rows(store)
-    await store.commit(_new_state(request, state), reserve=Reserve.CONTROL)
+    left = (LEFT_ROW, store.get(ROW))
+    await store.commit([left, *_new_state(request, state)], reserve=Reserve.CONTROL)
     return None
 
 

@@ -88,7 +88,6 @@ class NodeMembership:
         self._choosing = asyncio.Lock()
         self._wake = asyncio.Event()
         layout.on_other_group = self._wake.set
-        layout.has_chosen_group = lambda: bool(set_aside.names)
 
     # --- the state
 
