@@ -207,6 +207,7 @@ async def _serve(
                         on_ready()
                     is_first_start = False
                     await _until_stop_or_restart(node, stopping, notifier)
+                del node  # The next start then frees its memory.
         await console.flush()
     log.info("Stopped")
     return stopping.status
