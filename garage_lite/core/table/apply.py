@@ -236,8 +236,10 @@ def _pruned(
 ) -> list[tuple[bytes, ObjectVersion]]:
     """Delete the superseded versions of a key and return the remaining rows, newest first."""
     was, now = [v for _, v in rows_was], [v for _, v in rows_now]
-    hidden, hidden_before = _hidden(batch, now, alive), _hidden(batch, was, alive_before)
-    gone = {version.timestamp for version in prunable_versions(_confirmed_only(batch, now))}
+    confirmed = now if batch.single_node else _confirmed_only(now)
+    hidden = _hidden(confirmed, alive)
+    hidden_before = _hidden(_confirmed_only(was), alive_before)  # It may date from a cluster.
+    gone = {version.timestamp for version in prunable_versions(confirmed)}
     stay = {version.timestamp for version in alive}
     kept = {version.id for version in alive}
     dropped = {v.timestamp for v in was} - {v.timestamp for v in alive_before} - hidden_before
@@ -266,22 +268,18 @@ def _pruned(
     return left
 
 
-def _hidden(
-    batch: WriteBatch, versions: list[ObjectVersion], alive: list[ObjectVersion]
-) -> set[VersionTimestamp]:
+def _hidden(confirmed: list[ObjectVersion], alive: list[ObjectVersion]) -> set[VersionTimestamp]:
     """Return the versions that are removed only by versions that may still be aborted.
 
     They stay unchanged until those versions are confirmed or aborted (see
     core/workers/table/cascade.py). A hidden version may itself be unconfirmed.
     """
-    confirmed = live_versions(_confirmed_only(batch, versions))
-    return {version.timestamp for version in confirmed} - {version.timestamp for version in alive}
+    kept = {version.timestamp for version in live_versions(confirmed)}
+    return kept - {version.timestamp for version in alive}
 
 
-def _confirmed_only(batch: WriteBatch, versions: list[ObjectVersion]) -> list[ObjectVersion]:
+def _confirmed_only(versions: list[ObjectVersion]) -> list[ObjectVersion]:
     """Return the versions, changed so that those that may still be aborted remove nothing."""
-    if batch.single_node:
-        return versions
     return [
         version._replace(supersedes=Supersedes.NONE, replaces=None)
         if version.may_be_aborted

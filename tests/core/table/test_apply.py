@@ -43,6 +43,15 @@ def test_an_overwrite_drops_the_version_below_it_with_its_bytes() -> None:
     assert counters(view) == Counters(objects=1, total_bytes=2)
 
 
+def test_an_overwrite_that_is_confirmed_after_the_other_nodes_have_left_drops_the_bytes() -> None:
+    view, new = DictView(), version(2, VersionKind.BLOCKS)
+    view.apply(put(version(1)), alone=False)
+    view.apply(put(new), alone=False)
+    assert list(view.of(Table.INLINE)) == [rowkeys.inline_row(BUCKET, version_id(1))]
+    view.apply(put(new._replace(quorum_confirmed=True)), alone=True)
+    assert not view.of(Table.INLINE)
+
+
 def test_a_late_version_leaves_nothing_behind() -> None:
     view = DictView()
     view.apply(put(version(2)))

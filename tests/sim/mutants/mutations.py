@@ -220,7 +220,7 @@ def _unfenced(patching: MP) -> None:
         patching.setattr(f"garage_lite.core.{module}.fence_against", _no_fence)
 
 
-def _all_sure(plan: Any, versions: Any) -> Any:
+def _all_sure(versions: Any) -> Any:
     """Prune superseded versions as soon as a newer one arrives, even if it has no quorum yet."""
     return versions
 
