@@ -123,6 +123,13 @@ def test_a_banned_node_that_removes_all_others_goes_on_alone(cluster):
     assert state(c) == "alone" and set(files(cluster, c)) == {"before"}
 
 
+def test_a_role_for_a_banned_node_names_the_command_that_admits_it(cluster):
+    a, _, c = cluster.nodes
+    a.asked("RemoveClusterNode", {"id": c.id()})
+    a.cli("layout", "assign", c.id(), "-c", "2G")
+    assert f"garage-lite node admit {c.id()}" in a.cli("layout", "apply", "--version", "2")
+
+
 def test_an_invitation_lifts_the_ban_of_a_node_that_still_has_its_role(cluster):
     a, _, c = cluster.nodes
     a.asked("RemoveClusterNode", {"id": c.id()})

@@ -339,7 +339,7 @@ def test_deleting_the_set_aside_rows_frees_only_the_blocks_that_only_they_need()
     play(drive)
 
 
-@pytest.mark.parametrize("fault", ["missing files", "read errors"])
+@pytest.mark.parametrize("fault", ["missing files", "read", "open"])
 def test_set_aside_rows_that_are_damaged_keep_every_block(fault):
     async def drive(run):
         a = run.cluster.nodes[0]
@@ -349,8 +349,8 @@ def test_set_aside_rows_that_are_damaged_keep_every_block(fault):
         await until_one_cluster(run)
         await a.stop()
         folder = f"{set_aside_folders(a.files)[0]}/metalog"
-        if fault == "read errors":
-            a.files.fail_if(lambda call, path: errno.EIO * (call == "read" and folder in path))
+        if fault != "missing files":
+            a.files.fail_if(lambda call, path: errno.EIO * (call == fault and folder in path))
         else:
             for name in a.files.names(folder):
                 if name.startswith(("log-", "segment-")):

@@ -243,10 +243,20 @@ async def apply_layout(
     found = await context.layout.apply(request["version"])
     history = context.layout.history
     return {
-        "message": _computation_report(history, found),
+        "message": [*_computation_report(history, found), *_blocked_roles(context)],
         "statistics": statistics_json(found),
         "layout": layout_json(history),
     }
+
+
+def _blocked_roles(context: AdminContext) -> list[str]:
+    """Return a line for each node that the layout change waits for, although it can't connect."""
+    banned = frozenset() if context.mesh is None else context.mesh.admission.members.banned()
+    return [
+        f"Node {node.hex()[:16]} has a role, but is blocked. The change waits until you run"
+        f" `garage-lite node admit {node.hex()}`."
+        for node in sorted(context.layout.history.current.roles.keys() & banned)
+    ]
 
 
 @changes(ops.ClusterLayoutSkipDeadNodes, password=True, refresh=False)

@@ -132,8 +132,8 @@ async def join_again(context: AdminContext, request: JoinClusterAgainRequest) ->
         await membership.join(history)
     else:
         text = (
-            "Nothing was done: no connected cluster has a role for this node. Ask the owner of one"
-            " of its nodes for an invitation."
+            "Nothing was done: no connected node has offered this one a role. Ask the owner of a"
+            " node in the cluster for an invitation."
         )
         raise bad_request(coded("membership.needs_invitation", text))
 
