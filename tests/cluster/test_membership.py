@@ -130,6 +130,18 @@ def test_a_role_for_a_banned_node_names_the_command_that_admits_it(cluster):
     assert f"garage-lite node admit {c.id()}" in a.cli("layout", "apply", "--version", "2")
 
 
+def test_a_retired_node_goes_on_alone_without_a_split(cluster):
+    a, b, c = cluster.nodes
+    a.apply_layout(2, without=[c])
+    cluster.until(lambda: state(c) == "retired")
+    assert c.asked("PreviewGoingOnAlone")["asOf"] is not None
+    c.cli("node", "go-on-alone", "--yes")
+    for node in (a, b):
+        (result,) = node.asked("ConnectClusterNodes", [f"{c.id()}@{c.settings['public']}"])
+        assert "removed" in result["error"]
+    assert state(c) == "alone"
+
+
 def test_an_invitation_lifts_the_ban_of_a_node_that_still_has_its_role(cluster):
     a, _, c = cluster.nodes
     a.asked("RemoveClusterNode", {"id": c.id()})

@@ -228,3 +228,8 @@ def test_the_page_waits_through_the_restart_and_shows_a_failure(
     expect(page.get_by_role("alert")).to_contain_text("not been able to join: The disk is full.")
     expect(page.get_by_role("button", name="Join again")).to_be_visible()
     look(page, "join-failed")
+
+    rows = {"name": "rows", "path": "/set-aside/rows", "date": None}
+    answers.append({"json": OUTDATED | {"state": "retired", "setAside": [rows]}})
+    expect(page.get_by_text("Import them before you erase this box")).to_be_visible()
+    look(page, "retired-with-set-aside-files")

@@ -339,7 +339,7 @@ def test_deleting_the_set_aside_rows_frees_only_the_blocks_that_only_they_need()
     play(drive)
 
 
-@pytest.mark.parametrize("fault", ["missing files", "read", "open"])
+@pytest.mark.parametrize("fault", ["missing files", "read", "listing"])
 def test_set_aside_rows_that_are_damaged_keep_every_block(fault):
     async def drive(run):
         a = run.cluster.nodes[0]
@@ -349,13 +349,16 @@ def test_set_aside_rows_that_are_damaged_keep_every_block(fault):
         await until_one_cluster(run)
         await a.stop()
         folder = f"{set_aside_folders(a.files)[0]}/metalog"
-        if fault != "missing files":
+        if fault == "read":
             a.files.fail_if(lambda call, path: errno.EIO * (call == fault and folder in path))
-        else:
+        elif fault == "missing files":
             for name in a.files.names(folder):
                 if name.startswith(("log-", "segment-")):
                     a.files.remove(f"{folder}/{name}")
         await a.start()
+        if fault == "listing":
+            a.running.membership.set_aside.close()
+            a.files.fail_if(lambda call, path: errno.EIO * (folder in path))
         await fast_forward(1500)
         assert before <= set(stored_blocks(a))
 

@@ -121,13 +121,14 @@ class NodeMembership:
 
     def _banned_majority(self) -> set[NodeId]:
         """Return the banned nodes that keep trying to connect, if they can serve without this
-        node."""
+        node, and the last layout that this node shared with them still counts on it."""
         if self._mesh is None:
             return set()
         calling, history = self._mesh.admission.banned_callers(), self._layout.history
-        for version in (*history.retired, *history.active):
-            if is_storage_majority(version, calling):
-                return calling.intersection(version.storage_nodes)
+        for version in reversed((*history.retired, *history.active)):
+            if theirs := calling.intersection(version.storage_nodes):
+                is_split = self._node in version.roles and is_storage_majority(version, theirs)
+                return theirs if is_split else set()
         return set()
 
     def history_with_role(self) -> LayoutHistory | None:

@@ -89,6 +89,8 @@ async def preview_going_on_alone(
     # A replica queues each block that it lacks, so the files that were not checked are complete.
     has_all = workers.copy_check.stores_all() and not (workers.resync.length or found.lacking)
     as_of_ms = max(workers.copy_check.complete_ms, found.newest_ms)
+    if context.membership.state is Membership.RETIRED and context.layout.compared_peers:
+        as_of_ms = context.clock.now_ms()  # It still follows the cluster's rights.
     return {
         "asOf": format_date(as_of_ms) if as_of_ms else None,
         "files": max(found.listed, found.checked),

@@ -71,6 +71,9 @@ export function membershipSummary(membership) {
   const { state, isJoining, otherGroup } = membership;
   if (isJoining) return { kind: "warn", title: t("membership.joining"), text: t("membership.joining_text") };
   if (isRemoved(membership)) return { kind: "bad", title: t("health.removed"), text: t("health.removed_text") };
+  if (state === "retired" && membership.setAside.length) {
+    return { kind: "warn", title: t("membership.retired"), text: t("membership.retired_set_aside_text") };
+  }
   const kind = ["member", "alone"].includes(state) ? "good" : "warn";
   return { kind, title: t(`membership.${state}`), text: t(`membership.${state}_text`, named(otherGroup)) };
 }
