@@ -32,7 +32,7 @@ from garage_lite.core.store.objects.presence import has_content
 from garage_lite.core.store.objects.requests import ANY, ImportOrigin, PutRequest, WriteCondition
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.table.version_history import decode_versions, newest_live_version
-from garage_lite.core.text.coded import coded, with_code
+from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import bucket_names
@@ -56,7 +56,7 @@ from garage_lite.services.transfer.importing.folder_job import (
 from garage_lite.services.transfer.importing.folder_source import require_readable
 from garage_lite.services.transfer.importing.job import ImportSteps
 from garage_lite.services.transfer.importing.journal import Journal
-from garage_lite.services.transfer.importing.record import LEFT_DELETED, BucketRecord
+from garage_lite.services.transfer.importing.record import BucketRecord
 from garage_lite.services.transfer.importing.stored_bucket import StoredBucket, require_decryptable
 from garage_lite.services.transfer.importing.writer import SourceBody, WriteTarget
 from garage_lite.services.transfer.takeover.notes import Kind
@@ -64,10 +64,10 @@ from garage_lite.services.transfer.takeover.notes import Kind
 _FILES_AT_A_TIME: Final = 4
 """Each holds a block outside the memory budget of the bodies."""
 _CACHE_BYTES: Final = MIB
-_DELETED: Final = with_code(
+_DELETED: Final = coded(
+    "import.left_deleted",
     "A file of this name was deleted in the cluster later, so it was left out. To get it anyway,"
     " import again with --separate.",
-    LEFT_DELETED,
 )
 _DAMAGED: Final = coded(
     "import.damaged_rows",

@@ -34,6 +34,7 @@ _CUSTOMER_KEY: Final = coded(
     "It is encrypted with a key that only its program has (SSE-C). Use `garage-lite export` with"
     " that key.",
 )
+_DAMAGED_ROW: Final = coded("import.damaged_row", "It can't be read: one of its rows is damaged.")
 _NO_CONTENT: Final = coded(
     "import.no_content", "Its content is neither on this node nor elsewhere in the cluster."
 )
@@ -72,7 +73,7 @@ class StoredBucket(StoredSource[tuple[BlockHash]]):
         """Return the version of a listed file. Raises ObjectError if its rows are damaged."""
         version = await self._current(entry.key)
         if version is None:
-            raise _unreadable("one of its rows is damaged")
+            raise ObjectError(_DAMAGED_ROW)
         return version
 
     async def _current(self, key: str) -> ObjectVersion | None:
