@@ -6,6 +6,7 @@ import asyncio
 import os
 import platform
 import resource
+import ssl
 import threading
 from types import SimpleNamespace
 
@@ -114,6 +115,7 @@ def test_the_pages_of_libraries_are_released() -> None:
     def mapped_mib() -> float:
         return Processes([]).memory_mib("RssFile", [os.getpid()])
 
+    ssl.create_default_context()  # An earlier test may have released the pages already.
     before = mapped_mib()
     release_program_pages()
     assert mapped_mib() < before - 1

@@ -15,7 +15,9 @@ def context_with(services=(), queues=(), router_port=None):
     storage = SimpleNamespace(events=SimpleNamespace(summary=lambda: (queues, 0)))
     storage.quotas = SimpleNamespace(refused={})
     storage.mass_changes = SimpleNamespace(open=dict)
-    return SimpleNamespace(services=registered, storage=storage, router_port=router_port, disks=())
+    context = SimpleNamespace(services=registered, storage=storage, router_port=router_port)
+    context.disks, context.membership = (), SimpleNamespace(set_aside=SimpleNamespace(names=()))
+    return context
 
 
 def observing(*arguments, **options):

@@ -21,8 +21,9 @@ RELEASED_HELLO = {"boot": bytes(16), "serial": 1, "addresses": [], "port": 3901,
 def test_released_levels_do_not_change() -> None:
     assert {feature.name for feature in Feature if feature.level < 2} == {"FEATURE_LEVELS"}
     assert Feature.FEATURE_LEVELS.level == 1
-    assert {feature.name for feature in Feature if feature.level > 4} == {"HANDOVER_RECORD"}
-    assert FEATURE_LEVEL == 5
+    assert {feature.name for feature in Feature if feature.level == 5} == {"HANDOVER_RECORD"}
+    assert {feature.name for feature in Feature if feature.level > 5} == {"JOINING_AGAIN"}
+    assert FEATURE_LEVEL == 6
 
 
 @pytest.mark.parametrize(

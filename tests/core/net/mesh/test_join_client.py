@@ -71,9 +71,10 @@ async def test_a_revoked_invitation_says_so() -> None:
         assert await fault_of(invitation) is JoinFault.EXPIRED
 
 
-async def test_a_removed_key_stays_out() -> None:
+async def test_a_removed_key_cannot_use_its_invitation_again() -> None:
     async with nodes(1) as (a,):
         invitation = await a.running.invite(60)
+        await redeem_invitation(invitation, JOINER, ENTROPY)
         await a.running.admission.remove(JOINER.node)
         assert await fault_of(invitation) is JoinFault.REMOVED
 
