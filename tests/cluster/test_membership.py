@@ -151,3 +151,23 @@ def test_an_invitation_lifts_the_ban_of_a_node_that_still_has_its_role(cluster):
     cluster.until(lambda: state(c) == "member")
     found = c.asked("GetNodeMembership")
     assert not found["setAside"] and set(files(cluster, c)) == {"before", "a"}
+
+
+def test_a_node_that_has_lost_its_role_still_imports_what_it_had_set_aside(cluster):
+    a, b, c = cluster.nodes
+    remove_the_others(cluster, a)
+    put_letters(cluster, a, "a")
+    for node in (b, c):
+        node.start()
+    cluster.until(lambda: a.asked("GetNodeMembership")["hasRole"])
+    a.cli("node", "join-again", "--yes")
+    cluster.until(lambda: state(b) == "member")
+    cluster.until_connected()
+    cluster.settle()
+    b.apply_layout(2, without=[a])
+    cluster.until(lambda: a.asked("GetClusterLayout")["version"] == 2 and is_layout_stable(a))
+    assert "rows_set_aside" in troubles(a)
+    (rows,) = a.asked("GetNodeMembership")["setAside"]
+    a.cli("import", "--set-aside", rows["name"], timeout=120)
+    a.stop()
+    assert files(cluster, b) == {"before": CONTENT, "a": b"a" * 9000}
