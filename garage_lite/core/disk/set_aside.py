@@ -15,12 +15,11 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from garage_lite.core.block.refcount import live_count
 from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.foreign import own_names, remove_tree
-from garage_lite.core.disk.lsm.doctor import ExaminedStore, Thoroughness, examine
 from garage_lite.core.disk.lsm.recovery import has_manifest, remove_snapshot
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import Disk
@@ -38,6 +37,9 @@ from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.ports import Files
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.coded import coded
+
+if TYPE_CHECKING:
+    from garage_lite.core.disk.lsm.doctor import ExaminedStore
 
 log = logging.getLogger(__name__)
 
@@ -141,6 +143,8 @@ class SetAsideRows:
         return False
 
     def _open(self, name: str) -> ExaminedStore:
+        from garage_lite.core.disk.lsm.doctor import Thoroughness, examine  # Few nodes need it.
+
         if name not in self._opened:
             self._opened[name] = examine(
                 self._files,
