@@ -23,6 +23,10 @@ ELSEWHERE = {
     "server": "the node that all this runs against",
     "node join": "test_join.py, with two nodes",
     **dict.fromkeys(
+        ("node membership", "node go-on-alone", "node join-again", "node delete-set-aside"),
+        "tests/cluster/test_membership.py",
+    ),
+    **dict.fromkeys(
         (" ".join(path) for path in COMMANDS if path[0] == "disk"),
         "tests/disks, with disks that fail",
     ),
