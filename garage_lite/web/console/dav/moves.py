@@ -34,6 +34,7 @@ _ENCRYPTED_BYTES_MAX: Final = 16 * MIB
 """A larger copy that must be encrypted again gets a job."""
 _HIDDEN: Final = "This folder has files whose names a drive can't show. Delete it in the console."
 _UNDECIDED: Final = "This folder is shared, and its move needs a decision. Move it in the console."
+_ALREADY_MOVED: Final = "This would replace the file that the same request has moved."
 _OF_STOP: Final = {Stop.QUOTA: 507, Stop.ERROR: 503, Stop.OVERRULED: 423}
 
 
@@ -93,8 +94,12 @@ class _Jobs:
     async def transfer_folder(self, kind: Kind, source: Name, target: Name, replace: bool) -> None:
         """Only a first request replaces a folder. Any other merges, and replaces no file."""
         run = self._draft(kind, source, target)
-        record = self._active(asked := run.record.request)
-        if record is None and (source.exists or not (target.exists and run.notes.is_unanswered)):
+        asked = run.record.request
+        if (earlier := self._active(asked)) is not None:
+            await self._finish(earlier)
+            if await _is_still_there(kind, source):
+                await self._finish(await self._start(asked._replace(is_repeat=True)))
+        elif source.exists or not (target.exists and run.notes.is_unanswered):
             source.files.require_shown(source)
             await run.authorize()
             if target.exists and not replace:
@@ -104,9 +109,7 @@ class _Jobs:
             is_repeat = target.is_folder and run.notes.may_repeat
             if target.exists and not is_repeat:
                 await self._make_way(self._service.draft(asked._replace(replace=True)), target)
-            record = await self._start(asked._replace(is_repeat=is_repeat))
-        if record is not None:
-            await self._finish(record)
+            await self._finish(await self._start(asked._replace(is_repeat=is_repeat)))
         if not has_left(self._request.http.protocol):
             await run.notes.write(is_answered=True)
 
@@ -115,12 +118,15 @@ class _Jobs:
         only if its client has not seen the end."""
         run, headers = self._draft(kind, source, target), type_headers(target)
         if (record := self._active(asked := run.record.request)) is not None:
-            return await self._finish(record)
+            await self._finish(record)
+            if await _is_still_there(kind, source):
+                raise PreconditionFailed(_ALREADY_MOVED)
+            return
         is_save = kind is Kind.MOVE and saving.may_be_save(source, target, headers)
         if target.exists and not replace:
             raise PreconditionFailed("The destination exists.")
         if target.exists and run.notes.may_repeat:
-            raise PreconditionFailed("This would replace the file that the same request has moved.")
+            raise PreconditionFailed(_ALREADY_MOVED)
         if target.is_folder:
             await _require_not_hidden(target)
             await target.files.require_delete(target.key)
@@ -174,6 +180,18 @@ class _Jobs:
         if target.is_folder and run.notes.may_repeat:  # Another request has begun it meanwhile.
             raise DavError(423, "This folder is being moved or copied already.")
         await (self.delete(target) if target.is_folder else _remove(self._request, target))
+
+
+async def _is_still_there(kind: Kind, source: Name) -> bool:
+    """Return whether the job of an earlier request has left something that this one is to move.
+
+    That job does not see a file that was written behind its position.
+    """
+    if kind is not Kind.MOVE or not source.exists:
+        return False
+    if source.is_folder:
+        return not await source.files.is_empty(source.key)
+    return (await source.files.locate(source.path)).exists
 
 
 def _require_success(record: Record) -> None:

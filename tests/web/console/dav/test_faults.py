@@ -15,7 +15,7 @@ from tests.web.console.dav.client import FINDER, Space, basic, digest
 from tests.web.console.visitor import new_member
 
 FAULTS = """
-import os
+import asyncio, os
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.workers.folders import run, tasks
@@ -31,6 +31,21 @@ def check(key):
 
 tasks.Transfer.act = lambda self, all, **more: check(all[0].key) or act(self, all, **more)
 Listing.objects = lambda *all, **more: check(more.get("after", b"")) or objects(*all, **more)
+
+settle, active = run.Run._settle, moves._Jobs._active
+
+async def settle_when_joined(self):
+    while os.path.exists({ending!r}):
+        await asyncio.sleep(0.01)
+    await settle(self)
+
+def join(self, asked):
+    record = active(self, asked)
+    if record is not None and os.path.exists({ending!r}):
+        os.unlink({ending!r})
+    return record
+
+run.Run._settle, moves._Jobs._active = settle_when_joined, join
 """
 
 
@@ -38,7 +53,9 @@ Listing.objects = lambda *all, **more: check(more.get("after", b"")) or objects(
 def faulty_node(tmp_path_factory):
     """Its pages have three entries, and a request waits one second for a job."""
     found = TreeNode(tmp_path_factory.mktemp("node"), copies=1)
-    found.preamble = FAULTS.format(switch=str(found.directory / "hung"))
+    found.preamble = FAULTS.format(
+        switch=str(found.directory / "hung"), ending=str(found.directory / "ending")
+    )
     with found.running():
         yield found
 
@@ -51,6 +68,11 @@ def hung(node):
         yield
     finally:
         (node.directory / "hung").unlink()
+
+
+def delay_the_end(node):
+    """Keep the next job active after its last file, until a repeated request joins it."""
+    (node.directory / "ending").touch()
 
 
 def repeated(dav, *arguments, **headers):
@@ -124,6 +146,42 @@ def test_a_move_that_is_repeated_after_other_writes_merges(without_bin, is_answe
     dav.ok("DELETE", "old/a")
     assert repeated(dav, "MOVE", "old", to="new") == 204
     assert space.keys() == ["new/a", "new/b", "new/z"]
+
+
+@pytest.mark.parametrize(
+    ("added", "status", "keys"),
+    [("old/b", 204, ["new/a", "new/b"]), ("old/a", 412, ["new/a", "old/a"])],
+)
+def test_a_move_that_joins_a_job_covers_the_files_that_the_job_has_passed(
+    without_bin, added, status, keys
+):
+    space, dav = without_bin, without_bin.dav
+    space.store("old/a")
+    delay_the_end(space.node)
+    assert dav.status("MOVE", "old", to="new") == 423
+    until(lambda: space.keys() == ["new/a"])
+    space.s3("put_object", Key=added, Body=b"later")
+    assert repeated(dav, "MOVE", "old", to="new") == status
+    assert space.keys() == keys and dav.ok("GET", "new/a").body == b"old/a"
+
+
+@pytest.mark.parametrize("is_written_again", [False, True])
+def test_a_move_that_joins_the_job_of_a_file_is_refused_for_a_later_file(space, is_written_again):
+    space.store("old.jpg")
+    name = f"sharer-{space.name}"
+    person = new_member(space.node, name)
+    space.node.asked("AllowBucketAccount", {"name": name, "bucketId": space.id, "access": "write"})
+    # A file with a link is moved by a job.
+    person.ask("POST", f"/api/objects/{space.id}/links", {"seconds": 900}, key="old.jpg")
+    delay_the_end(space.node)
+    assert space.dav.status("MOVE", "old.jpg", to="new.jpg") == 423
+    until(lambda: space.keys() == ["new.jpg"])
+    if is_written_again:
+        space.s3("put_object", Key="old.jpg", Body=b"later")
+    status = repeated(space.dav, "MOVE", "old.jpg", to="new.jpg")
+    assert status == (412 if is_written_again else 204)
+    assert space.keys() == (["new.jpg", "old.jpg"] if is_written_again else ["new.jpg"])
+    assert space.dav.ok("GET", "new.jpg").body == b"old.jpg"
 
 
 def test_a_repeated_copy_keeps_what_was_added_to_its_result(without_bin):
