@@ -199,6 +199,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/sim/cases/test_deleted_keys.py",
         "tests/sim/cases/test_feature_levels.py",
         "tests/sim/cases/test_known_faults.py",
+        "tests/sim/cases/test_lost_successor.py",
         "tests/sim/cases/test_many_removals.py",
         "tests/sim/cases/test_mixed_versions.py",
         "tests/sim/cases/test_pipelined_commit.py",

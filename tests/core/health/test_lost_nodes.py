@@ -49,6 +49,17 @@ def test_a_node_that_is_still_joining_is_no_copy():
     assert judged(growing, [2]) == judged(newest_alone(growing), [1]) == "safe"
 
 
+@pytest.mark.parametrize(
+    ("lost", "incomplete", "expected"),
+    [([2], [], "recent_writes"), ([2], [1], "unsure"), ([1], [], "no_copy")],
+)
+def test_a_retiring_node_keeps_its_copy_until_the_change_ends(lost, incomplete, expected):
+    staged = cluster(1, 1).with_role(node(2), NodeRole("b", GB), 30).with_role(node(1), None, 30)
+    moving = staged.applied(2, 40)
+    assert judged(moving, lost, incomplete) == expected
+    assert judged(newest_alone(moving), [2]) == "no_copy"
+
+
 HERE = NodeObservation("a", "home", is_up=True)
 OUTAGE = Observations("a", 900, (HERE, NodeObservation("b", "attic", False, 360)))
 

@@ -193,8 +193,11 @@ class Boxes:
             raise NotOffered("no box is offline")
         self.note(box, f"the verdict is {preview['verdict']}")
         before = layout.history.current
+        request = {"nodes": gone, "verdict": preview["verdict"]}
+        if preview["replacements"] and not preview["copiesAfter"]:  # There is no other button.
+            request["replacement"] = preview["replacements"][0]["id"]
         try:
-            await self.ask(box, "RemoveLostNodes", {"nodes": gone, "verdict": preview["verdict"]})
+            await self.ask(box, "RemoveLostNodes", request)
         except REFUSALS:
             if layout.history.current != before:  # The removal is only interrupted.
                 await self._accept_verdict(box, layout, preview)

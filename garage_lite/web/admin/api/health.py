@@ -314,7 +314,7 @@ class PreviewLostNodeRemovalResponse(TypedDict):
     incomplete: list[IncompleteNode]
     """The running nodes that may lack data."""
     replacements: list[NamedNode]
-    """The connected nodes without a role."""
+    """The connected nodes without a role. Retiring ones count if a replacement is required."""
     copies: int
     """The number of copies in the current layout."""
     copiesAfter: int

@@ -14,6 +14,7 @@ from garage_lite.core.cluster.layout.state import TARGET_REPLICATION_FACTOR
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import CLUSTER_KEY_MISSING
 from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.groups import last_role
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lost_nodes import Verdict, verdict
 from garage_lite.core.layout.roles import NodeRole
@@ -40,13 +41,41 @@ class _Assessment(NamedTuple):
     incomplete: dict[NodeId, IncompleteReason]
     verdict: Verdict
 
+    def is_confirmed_by(self, named: set[NodeId], accepted: str) -> bool:
+        """Return whether the owner has named exactly the lost nodes, and accepted this risk."""
+        severities = {each.value: each.severity for each in Verdict}
+        is_accepted = accepted in severities and severities[accepted] >= self.verdict.severity
+        return bool(named) and named == self.lost and is_accepted
+
 
 def _offline(context: AdminContext) -> set[NodeId]:
     return set(context.layout.history.nodes()) - group_up(context)
 
 
-def _spares(context: AdminContext) -> set[NodeId]:
-    return group_up(context) - set(context.layout.history.nodes()) - context.layout.outdated_peers
+def _copies_without(context: AdminContext, lost: set[NodeId]) -> int:
+    """Return the number of copies that the other nodes can keep, or 0 if they are too few."""
+    current = context.layout.history.current
+    left = len(set(current.storage_nodes) - lost)
+    if context.layout.grows:
+        return min(left, current.parameters.data_replication_factor or TARGET_REPLICATION_FACTOR)
+    if left < max(current.copies, current.data_copies):
+        return 0
+    return min(current.copies, current.data_copies)
+
+
+def _replacements(context: AdminContext, lost: set[NodeId]) -> set[NodeId]:
+    """Return the running nodes without a role that can take the place of a lost one.
+
+    Somebody has chosen to retire a node that is still handing over. It is therefore offered only
+    if the other nodes are too few.
+    """
+    history = context.layout.history
+    running = group_up(context) - context.layout.outdated_peers
+    spares = running - set(history.nodes())
+    if _copies_without(context, lost) > 0:
+        return spares
+    retiring = running.intersection(history.storage_nodes()) - history.current.roles.keys()
+    return spares | retiring
 
 
 async def _assess(context: AdminContext) -> _Assessment:
@@ -84,12 +113,7 @@ async def _assess(context: AdminContext) -> _Assessment:
 async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
     found = await _assess(context)
     current = context.layout.history.current
-    left = len(set(current.storage_nodes) - found.lost)
-    copies = min(current.copies, current.data_copies)
-    if context.layout.grows:
-        after = min(left, current.parameters.data_replication_factor or TARGET_REPLICATION_FACTOR)
-    else:
-        after = copies if left >= max(current.copies, current.data_copies) else 0
+    has_lost_role = bool(found.lost & current.roles.keys())
 
     def name(node: NodeId) -> str:
         return display_name(context, node) or node.hex()[:8]
@@ -105,15 +129,14 @@ async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
             {"id": node.hex(), "name": name(node), "reason": reason}
             for node, reason in found.incomplete.items()
         ],
-        "replacements": named(_spares(context) if found.lost & current.roles.keys() else set()),
-        "copies": copies,
-        "copiesAfter": after,
+        "replacements": named(_replacements(context, found.lost) if has_lost_role else set()),
+        "copies": min(current.copies, current.data_copies),
+        "copiesAfter": _copies_without(context, found.lost),
     }
 
 
 async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None:
     lost = {node_id(each, "Invalid node identifier") for each in request["nodes"]}
-    accepted = {each.value: each for each in Verdict}.get(request["verdict"])
     spare = request.get("replacement")
     replacement = None if spare is None else node_id(spare, "Invalid node identifier")
     found = await _assess(context)
@@ -121,13 +144,8 @@ async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None
         raise bad_request(
             coded("gone.no_copy", "Nothing was done: some files have no copy on a running node.")
         )
-    if (
-        not lost
-        or lost != found.lost
-        or accepted is None
-        or found.verdict.severity > accepted.severity
-        or replacement not in {None, *_spares(context)}
-    ):
+    can_replace = replacement is None or replacement in _replacements(context, lost)
+    if not (can_replace and found.is_confirmed_by(lost, request["verdict"])):
         raise bad_request(
             coded(
                 "gone.changed",
@@ -153,7 +171,9 @@ async def _change_roles(context: AdminContext, lost: set[NodeId], spare: NodeId 
     if not roles:
         return
     changes: dict[NodeId, NodeRole | None] = dict.fromkeys(roles)
-    if spare is not None:
+    if spare is not None and spare in history.storage_nodes():
+        changes[spare] = last_role(history, spare)  # It is retiring, and gets its role back.
+    elif spare is not None:
         largest = max(roles.values(), key=lambda role: role.capacity or 0)
         # A tag without a colon is the lost node's name.
         changes[spare] = replace(largest, tags=tuple(tag for tag in largest.tags if ":" in tag))
