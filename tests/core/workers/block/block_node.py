@@ -77,6 +77,8 @@ class Node:
         self.peer: dict[BlockHash, bytes] = {}
         self.fetches = 0
         self.owned = self.complete = True
+        self.set_aside: set[BlockHash] = set()
+        """The blocks that set-aside rows refer to."""
         self.owners = OwnerStatuses([], 1, 1)
         """The owners' response to every offer of a block."""
         self.variables = LiveVariables(self.state)
@@ -120,6 +122,7 @@ class Node:
             BlockLeases(),
             owns=lambda block: node.owned,
             complete=lambda block: node.complete,
+            is_set_aside=node.is_set_aside,
         )
         node.queue = ResyncQueue(node.store, node.fetch, node.offer, node.estimate, always_used)
         blocks.context.on_corrupt = node.store.queue_resync
@@ -129,6 +132,9 @@ class Node:
         await self.store.files.close()
         await self.tables.close()
         await self.metadata.close()
+
+    async def is_set_aside(self, block: BlockHash) -> bool:
+        return block in self.set_aside
 
     async def estimate(self, blocks: Sequence[BlockHash]) -> list[TransferCost]:
         return [TransferCost(len(self.peer.get(block, b""))) for block in blocks]
