@@ -18,7 +18,7 @@ import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import replace
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple, NoReturn, TypeVar
 
 from garage_lite.core.cluster.layout.election import accepted_version
 from garage_lite.core.cluster.layout.ownership import is_replica, shards_of
@@ -466,27 +466,40 @@ class ClusterLayout:
         Then nothing is merged. That raises LayoutFork if this node serves in its own group, and
         NodeOutdated if it does not.
         """
-        forks = self.history.forks(other)
-        if not forks and other.forks(self.history, retired=True):
+        if not self.history.forks(other) and other.forks(self.history, retired=True):
             return  # Merging could replace the retired version that shows the fork to its sender.
-        passed = self.history.forks(other, retired=True)
-        if passed and self._belongs_to_its_group():
-            forks = passed  # A higher number does not say which group has the right data.
-        if self._left is not None:
-            forks = forks or abandoned_versions(self._left, self.history, other)
-        is_left_out = not forks and self._rejects_removal(other, sender)
-        if not (forks or is_left_out or self.is_frozen):
-            try:
-                await self._edit(lambda history, now_us: history.merge(other), while_removed=True)
-                return
-            except _LeftOut:
-                is_left_out = True
+        if forks := self._forks_from(other):
+            await self._refuse_history(other, sender, _fork_error(forks[-1]), is_left_out=False)
+        if self._rejects_removal(other, sender):
+            await self._refuse_history(other, sender, split_error(), is_left_out=True)
+        if self.is_frozen:
+            await self._refuse_history(other, sender, split_error(), is_left_out=False)
+        try:
+            await self._edit(lambda history, now_us: history.merge(other), while_removed=True)
+        except _LeftOut:
+            await self._refuse_history(other, sender, split_error(), is_left_out=True)
+
+    async def _refuse_history(
+        self, other: LayoutHistory, sender: NodeId | None, error: LayoutFork, *, is_left_out: bool
+    ) -> NoReturn:
+        """Remember the other group. Raise `error`, or NodeOutdated if this node serves nothing."""
         if sender is not None:
             self.note_other_group(sender, other)
         if is_left_out:
             await self._note_left_out()
         self.refuse_if_removed()
-        raise _fork_error(forks[-1]) if forks else split_error()
+        raise error
+
+    def _forks_from(self, other: LayoutHistory) -> tuple[int, ...]:
+        """Return the numbers of the versions that show `other` to be another group's history."""
+        passed = self.history.forks(other, retired=True)
+        if passed and self._belongs_to_its_group():
+            return passed  # A higher number does not say which group has the right data.
+        if active := self.history.forks(other):
+            return active
+        if self._left is None:
+            return ()
+        return abandoned_versions(self._left, self.history, other)
 
     def _belongs_to_its_group(self) -> bool:
         """Return whether this node must not follow another group that has a higher version.
