@@ -24,6 +24,7 @@ from tests.sim.harness.clients import Client
 from tests.sim.harness.cluster import SimNode
 from tests.sim.harness.history import Kind, Operation
 from tests.sim.harness.simulation import Run
+from tests.sim.workloads.directed import change
 from tests.sim.workloads.pairs import roles_move
 
 CLIENTS: Final = 3
@@ -118,14 +119,24 @@ async def _by_name(client: Founder, name: str) -> None:
 async def _change(run: Run) -> None:
     """Apply a layout of random nodes, any number of which had a role before.
 
-    The node that applies it may be isolated from the others at that moment.
+    The node that applies it may be isolated from the others at that moment. A majority that is
+    removed without its vote would go on as a group of its own, so it is cut off only afterwards.
     """
     nodes = range(len(run.cluster.nodes))
     chosen = run.random.sample(nodes, run.random.choice((3, 3, 4)))
     await asyncio.sleep(run.random.uniform(0, 2))
     if run.random.random() < 0.5:
-        run.cluster.isolate(run.random.choice((chosen, chosen[:1], [run.random.choice(nodes)])))
+        isolated = run.random.choice((chosen, chosen[:1], [run.random.choice(nodes)]))
+        if _removes_majority(run, chosen):
+            await change(run, chosen)
+        run.cluster.isolate(isolated)
     await roles_move(run, chosen, chosen)
+
+
+def _removes_majority(run: Run, chosen: Sequence[int]) -> bool:
+    kept = set(run.cluster.ids(chosen))
+    layouts = [node.running.layout.history.current for node in run.cluster.up()]
+    return any(2 * len(one.roles.keys() - kept) > len(one.roles) for one in layouts)
 
 
 async def look(run: Run) -> None:
