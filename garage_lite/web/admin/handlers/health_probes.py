@@ -291,6 +291,7 @@ def safety(
         return Safety(copies, 0, writable=False, readable=False)
     writers: list[NodeSet] = []
     readers: list[NodeSet | None] = []
+    catalog_readers = lookup.catalog_read_sets()
     for partition in range(PARTITIONS):
         for data in (False, True):
             writers += lookup.write_sets(partition, data=data)
@@ -321,6 +322,8 @@ def safety(
         and not (intact if up >= set(replica_set.nodes) else complete).isdisjoint(replica_set.nodes)
         for replica_set in readers
     )
+    # Every request reads its key and its bucket, from a quorum of each active version.
+    readable &= all(len(up.intersection(one.nodes)) >= one.needed for one in catalog_readers)
     readable &= (
         all(live_copies(each, intact, set(), receiving) for each in writers) or not receiving
     )
