@@ -113,6 +113,7 @@ from garage_lite.core.workers.lifecycle_scan import LifecycleServices
 from garage_lite.core.workers.membership.joining import reset_if_requested
 from garage_lite.core.workers.membership.service import NodeMembership
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.retirement import RetirementCopy
 from garage_lite.core.workers.snapshots import SnapshotWorker
 from garage_lite.system import minute_of_day, offset_ms
 
@@ -304,7 +305,7 @@ async def _start_services(
     stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
     stop.push_async_callback(objects.close)
-    workers = _workers(config, platform, storage, sync, state, losses, marks)
+    workers = _workers(config, platform, storage, sync, losses, opened)
     replicas = BucketFlush(sync, features)
     await sync.start()
     await _start_losses(stop, config, platform, losses, marks, blocks.store.files)
@@ -526,22 +527,22 @@ def _workers(
     platform: Platform,
     storage: Storage,
     sync: AntiEntropy,
-    state: NodeState,
     losses: LossTracker,
-    marks: HighWaterMarks,
+    opened: _OpenedStore,
 ) -> Workers:
     return Workers(
         storage.blocks.store,
         storage.blocks,
         sync,
-        state,
+        opened.state,
         storage.node,
         storage.boot,
         layout=sync.layout,
         losses=losses,
-        marks=marks,
+        marks=opened.marks,
         scrub=not config.disable_scrub,
         minute_of_day=platform.minute_of_day,
+        retirement=RetirementCopy(sync.layout, opened.set_aside, sync.store, platform.clock),
     )
 
 

@@ -18,6 +18,7 @@ _STATES: Final = {
     "spare": "This node has no role.",
     "member": "This node has a role in its cluster.",
     "retiring": "This node has lost its role, and is still handing its data over.",
+    "stalled": "This node has lost its role, but reaches no node that could take its data.",
     "retired": "This node has lost its role, and has handed all its data over.",
     "outdated": "This node was removed before it had handed its data over. It serves nothing.",
     "banned": "The other nodes refuse this node's connections. It serves nothing.",
@@ -61,6 +62,12 @@ async def go_on_alone(context: Context, api: Api) -> None:
 
 
 def _preview_lines(found: PreviewGoingOnAloneResponse) -> list[str]:
+    if kept := found.get("setAsideOn"):
+        return [
+            f"It has set aside the files that it had on {format_time(kept)}. Its buckets are empty"
+            " until you run `garage-lite import --set-aside`, so pause programs that sync with"
+            " them. Later changes are missing."
+        ]
     date = format_time(found["asOf"]) if found["asOf"] else "an unknown date"
     lines = [
         f"Its files and rights are from {date}. Access that was revoked since will work again.",

@@ -1,11 +1,11 @@
-"""The metadata that a node had before it joined its cluster again.
+"""The metadata that a node had before it joined its cluster again, or retired.
 
     metadata_dir/set-aside/NAME/metalog     a snapshot of the store
     metadata_dir/set-aside/NAME/...         the jobs that were running on those rows
 
 The node never merges these rows. `export` and an import read them, and so the blocks that they
-refer to stay in the data directories. Only the owner deletes a folder here, which releases its
-blocks.
+refer to stay in the data directories. Deleting a folder here releases its blocks. Only the owner
+does that, except at the end of a retirement (core/workers/retirement.py).
 """
 
 from __future__ import annotations

@@ -21,6 +21,8 @@ class Membership(Enum):
     MEMBER = "member"
     RETIRING = "retiring"
     """Its role was taken away, and it still has rows or blocks to hand over."""
+    STALLED = "stalled"
+    """It is retiring, and is connected to no storage node of the newest layout version."""
     RETIRED = "retired"
     """It has handed everything over."""
     OUTDATED = "outdated"
@@ -39,6 +41,8 @@ class MembershipEvent(Enum):
     ROLE_GIVEN = "role_given"
     ROLE_TAKEN = "role_taken"
     HANDED_OVER = "handed_over"
+    SUCCESSORS_LOST = "successors_lost"
+    SUCCESSOR_MET = "successor_met"
     LEFT_OUT = "left_out"
     """It learns that the others have ended a layout change without its handover."""
     REFUSED = "refused"
@@ -75,6 +79,13 @@ TRANSITIONS: Final[Mapping[tuple[Membership, MembershipEvent], Membership]] = {
     (_State.RETIRING, _Event.LEFT_OUT): _State.OUTDATED,
     (_State.RETIRING, _Event.REFUSED): _State.BANNED,
     (_State.RETIRING, _Event.SET_UP_AGAIN): _State.SPARE,
+    (_State.RETIRING, _Event.SUCCESSORS_LOST): _State.STALLED,
+    (_State.STALLED, _Event.SUCCESSOR_MET): _State.RETIRING,
+    (_State.STALLED, _Event.ROLE_GIVEN): _State.MEMBER,
+    (_State.STALLED, _Event.LEFT_OUT): _State.OUTDATED,
+    (_State.STALLED, _Event.REFUSED): _State.BANNED,
+    (_State.STALLED, _Event.GO_ON_ALONE): _State.ALONE,
+    (_State.STALLED, _Event.SET_UP_AGAIN): _State.SPARE,
     (_State.RETIRED, _Event.ROLE_GIVEN): _State.MEMBER,
     (_State.RETIRED, _Event.REFUSED): _State.BANNED,
     (_State.RETIRED, _Event.GO_ON_ALONE): _State.ALONE,
@@ -114,6 +125,8 @@ class MembershipFacts(NamedTuple):
     has_role: bool
     had_role: bool
     has_handed_over: bool
+    meets_successor: bool
+    """Whether it is connected to a storage node of the newest layout version."""
     has_peers: bool
     """Whether another node has a role in an active layout version."""
     had_peers: bool
@@ -129,4 +142,6 @@ def state_of(facts: MembershipFacts) -> Membership:
         return Membership.ALONE if is_alone else Membership.MEMBER
     if not facts.had_role:
         return Membership.SPARE
-    return Membership.RETIRED if facts.has_handed_over else Membership.RETIRING
+    if facts.has_handed_over:
+        return Membership.RETIRED
+    return Membership.RETIRING if facts.meets_successor else Membership.STALLED

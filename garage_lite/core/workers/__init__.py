@@ -15,6 +15,7 @@
     losses           notices losses, and does what follows from them
     high_water       records how far the metadata has come, to detect older metadata
     copy_check       when this node last had every acknowledged write
+    retirement       keeps a retiring node's files until the only other copy is complete
     key_uses         when and from where each access key was last used
     loop_lag         event loop lag measurement
     runtime/         the framework that runs workers, long jobs and repairs

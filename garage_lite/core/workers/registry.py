@@ -39,6 +39,7 @@ from garage_lite.core.workers.block.usage import LimitCompactionWorker, UsageWor
 from garage_lite.core.workers.copy_check import CopyCheck
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.losses import LossWorker
+from garage_lite.core.workers.retirement import RetirementCopy
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.variables import (
     PEER_BANDWIDTH,
@@ -77,10 +78,12 @@ class Workers:
         marks: HighWaterMarks,
         scrub: bool,
         minute_of_day: Callable[[int], int],
+        retirement: RetirementCopy,
     ) -> None:
         """`minute_of_day(now_us)` returns the local time, which bandwidth schedules use."""
         self.store = store
         self.marks = marks
+        self.retirement = retirement
         self._layout = layout
         self._recovering, self.peers = sync.recovering, sync.peers
         self.runner = WorkerRunner(store.clock, sync.cluster.clock_is_sane)
@@ -114,10 +117,7 @@ class Workers:
         for number in range(1, RESYNC_WORKERS_MAX + 1):
             self.runner.add(ResyncWorker(self.resync, number, self.variables))
         self.runner.add(self.scrub)
-        self.drain = DrainWatch(store, layout, self._has_offered_all_blocks)
-        self.runner.add(self.drain)
-        self.block_moves = BlockMoveWorker(store, layout, state, self.resync)
-        self.runner.add(self.block_moves)
+        self._add_handoff_workers(state)
         self._add_table_workers(blocks, sync, state, node, boot, losses)
         self._add_space_workers(blocks, sync, state, lambda: losses.is_in_doubt)
         self._state, self._cluster = state, sync.cluster
@@ -170,6 +170,15 @@ class Workers:
         with suppress(StorageFailed, DiskNotResponding):  # The next mark starts the repair.
             if self.resync.repair.is_pending or any(self.store.marked_lost()):
                 self._start_repair(has_news=has_news)
+
+    def _add_handoff_workers(self, state: NodeState) -> None:
+        store, layout = self.store, self._layout
+        self.block_moves = BlockMoveWorker(store, layout, state, self.resync)
+        queue_all = self.block_moves.walk_others_partitions
+        has_offered_all = self._has_offered_all_blocks
+        self.drain = DrainWatch(store, layout, has_offered_all, self.retirement, queue_all)
+        self.runner.add(self.drain)
+        self.runner.add(self.block_moves)
 
     def _add_table_workers(
         self,
@@ -322,7 +331,11 @@ class Workers:
         await self.block_moves.walk_others_partitions()
 
     def _has_offered_all_blocks(self) -> bool:
-        return not (self.block_moves.has_partitions_left() or self.resync.length)
+        """The queue looks empty until it has been counted after a start. The blocks of a disk that
+        is missing are not found, and so are not queued."""
+        sees_all_blocks = self.store.has_all_disks and not self.store.files.is_indexing
+        is_known = self.resync.counts.is_exact and sees_all_blocks
+        return is_known and not (self.block_moves.has_partitions_left() or self.resync.length)
 
     def _is_presence_check_running(self) -> bool:
         return self._presence is not None and not self._presence.is_done

@@ -16,7 +16,7 @@ def context_with(services=(), queues=(), router_port=None):
     storage.quotas = SimpleNamespace(refused={})
     storage.mass_changes = SimpleNamespace(open=dict)
     context = SimpleNamespace(services=registered, storage=storage, router_port=router_port)
-    context.disks, context.membership = (), SimpleNamespace(set_aside=SimpleNamespace(names=()))
+    context.disks, context.membership = (), SimpleNamespace(awaiting_owner=list)
     return context
 
 

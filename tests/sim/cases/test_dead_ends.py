@@ -40,7 +40,7 @@ def test_a_box_with_set_aside_rows_retires_once_it_has_handed_over_its_blocks():
         await boxes.cluster.until(lambda: b.id not in boxes.history(b).nodes())
         boxes.cut_off(a)
         await fast_forward(120)
-        assert await state_of(boxes, b) == "retiring"
+        assert await state_of(boxes, b) == "stalled"
         boxes.heal()
         await fast_forward(1500)
         assert await state_of(boxes, b) == "retired"

@@ -1,12 +1,32 @@
 """A node dies while it takes over from a retiring one."""
 
+import asyncio
+import errno
+
 import pytest
 
+from garage_lite.core.cluster.block.local import BlockStore
+from garage_lite.core.disk.pack.store import PackedBlocks
+from garage_lite.core.errors import StorageFailed, Unavailable
 from garage_lite.web.admin.protocol.errors import AdminError
-from tests.sim.cases.removals import FILES, NEW, OLD, history, play, slowed, store, troubles
+from tests.sim.cases.removals import (
+    FILES,
+    NEW,
+    OLD,
+    history,
+    objects,
+    play,
+    slowed,
+    store,
+    troubles,
+)
+from tests.sim.harness.blocks import stored_blocks
+from tests.sim.harness.exports import set_aside_files, set_aside_folders
 from tests.sim.harness.loop import fast_forward
+from tests.sim.harness.simulation import Workload, simulate
+from tests.sim.workloads.absences import pass_days
 from tests.sim.workloads.directed import change
-from tests.sim.workloads.layout_changes import acknowledged
+from tests.sim.workloads.layout_changes import acknowledged, skip
 from tests.sim.workloads.operator import Operator
 from tests.support.objects import get_or_none, put
 
@@ -34,6 +54,9 @@ def test_the_only_box_gets_its_role_back(upload, verdict, reported):
         old, new = run.cluster.nodes
         operator, role = Operator(run), history(old).current.roles[old.id]
         await lose_the_successor(run, (1,), upload)
+        with pytest.raises(Unavailable):
+            await old.run(lambda node: node.catalog.ensure_fresh())
+        assert not (await operator.troubles(0))["safety"]["readable"]
         preview = await operator.ask(0, "PreviewLostNodeRemoval")
         assert (preview["verdict"], preview["copiesAfter"]) == (verdict, 0)
         assert [each["id"] for each in preview["replacements"]] == [old.id.hex()]
@@ -63,5 +86,164 @@ def test_a_retiring_box_is_no_replacement_while_the_others_suffice():
         request = {"nodes": [new.id.hex()], "verdict": "unsure", "replacement": old.id.hex()}
         with pytest.raises(AdminError, match="does not match"):
             await operator.ask(1, "RemoveLostNodes", request)
+
+    play(drive)
+
+
+# --- after the layout change has ended
+
+MANY = {f"file {n}": bytes([n]) * 9000 for n in range(12)}
+
+
+async def retire_until_some_blocks_have_moved(run, before_the_change=None):
+    """Move the only role to node 1. Return the blocks that it refuses to store."""
+    old, new = run.cluster.nodes[:2]
+    for key, content in MANY.items():
+        await old.run(put, run.bucket, key, content)
+    blocks = sorted(stored_blocks(old))
+    withheld = set(blocks[len(blocks) // 2 :])
+    begin_write = new.running.workers.store.files.begin_write
+
+    def begin_selective_write():
+        write = begin_write()
+        add_stored = write.add_stored
+
+        async def add(given, **options):
+            if any(block.hex() in withheld for block, _ in given):
+                raise StorageFailed("the test withholds this block")
+            return await add_stored(given, **options)
+
+        write.add_stored = add
+        return write
+
+    new.running.workers.store.files.begin_write = begin_selective_write
+    if before_the_change is not None:
+        before_the_change()
+    await change(run, (1,))
+    await run.cluster.until(lambda: history(old).floor == 2)
+    await fast_forward(1500)
+    assert set(stored_blocks(new)) == set(blocks) - withheld
+    return withheld
+
+
+async def membership(operator, number):
+    found = await operator.ask(number, "GetNodeMembership")
+    return found["state"], len(found["setAside"])
+
+
+@pytest.mark.parametrize("way", ["go on alone", "a role", "a role for a third box"])
+def test_the_old_box_has_every_file_until_the_last_block_has_moved(way):
+    async def drive(run):
+        old, new, _ = run.cluster.nodes
+        operator = Operator(run)
+        await retire_until_some_blocks_have_moved(run)
+        assert await membership(operator, 0) == ("retiring", 0)
+        assert "rows_set_aside" not in dict(await troubles(operator, 0))
+        with pytest.raises(AdminError, match="does not have this choice"):
+            await operator.ask(0, "GoOnAlone")
+        new.kill(power=True)
+        old.kill(power=True)
+        await old.start()
+        await fast_forward(3000)
+        assert await membership(operator, 0) == ("stalled", 0)
+        if way == "go on alone":
+            assert (await operator.ask(0, "PreviewGoingOnAlone"))["setAsideOn"] is not None
+            await operator.ask(0, "GoOnAlone")
+        else:
+            heir = 0 if way == "a role" else 2
+            await change(run, (heir,))
+            await skip(run, heir, allow=True)
+        await pass_days(run, 2)
+        await fast_forward(3000)
+        assert "rows_set_aside" in dict(await troubles(operator, 0))
+        assert await set_aside_files(old, run.bucket) == MANY
+
+    simulate(Workload(drive, (), (), nodes=(1,), copies=(1,), spare=2), 1)
+
+
+def test_the_old_box_is_emptied_when_the_last_block_has_moved():
+    async def drive(run):
+        old, new = run.cluster.nodes
+        operator = Operator(run)
+        withheld = await retire_until_some_blocks_have_moved(run)
+        name = old.running.membership.retirement.name
+        with pytest.raises(AdminError, match="not known which blocks"):
+            await operator.ask(0, "DeleteSetAsideRows", {"name": name})
+        withheld.clear()
+        await fast_forward(4500)
+        assert await membership(operator, 0) == ("retired", 0)
+        assert not set_aside_folders(old.files) and not list(stored_blocks(old))
+        assert not await troubles(operator, 0)
+        await old.stop()
+        for key, content in MANY.items():
+            assert await new.run(get_or_none, run.bucket, key) == content
+
+    play(drive, copies=1)
+
+
+@pytest.mark.parametrize(
+    ("owner", "fact", "value"),
+    [(BlockStore, "has_all_disks", False), (PackedBlocks, "is_indexing", True)],
+)
+def test_the_old_box_keeps_its_copy_while_it_may_overlook_blocks(monkeypatch, owner, fact, value):
+    async def drive(run):
+        old = run.cluster.nodes[0]
+        await old.run(put, run.bucket, "inline", b"No block is found, and none is queued.")
+        await change(run, (1,))
+        await run.cluster.until(lambda: history(old).floor == 2)
+        with monkeypatch.context() as patch:
+            patch.setattr(owner, fact, value)
+            await fast_forward(300)
+            assert not old.running.workers.resync.length and set_aside_folders(old.files)
+        await fast_forward(300)
+        assert not set_aside_folders(old.files)
+
+    play(drive, copies=1)
+
+
+def test_a_box_without_room_for_the_copy_retires_all_the_same():
+    async def drive(run):
+        old = run.cluster.nodes[0]
+
+        def is_full(call, path):
+            return errno.ENOSPC * (call == "write" and "set-aside" in path)
+
+        withheld = await retire_until_some_blocks_have_moved(
+            run, lambda: old.files.fail_if(is_full)
+        )
+        withheld.clear()
+        await fast_forward(4500)
+        assert await membership(Operator(run), 0) == ("retired", 0)
+
+    play(drive, copies=1)
+
+
+def test_no_file_outlives_its_block_references_on_a_box_that_goes_on_alone():
+    async def drive(run):
+        old, new = run.cluster.nodes
+        operator = Operator(run)
+
+        async def never():
+            pass
+
+        old.running.workers.sync._drop_strays = never
+        await retire_until_some_blocks_have_moved(run)
+        new.kill(power=True)
+        await asyncio.sleep(30)
+        assert objects(old)
+        await operator.ask(0, "GoOnAlone")
+        assert not objects(old)
+        assert await set_aside_files(old, run.bucket) == MANY
+
+    play(drive, copies=1)
+
+
+def test_a_box_keeps_no_copy_for_a_layout_with_several():
+    async def drive(run):
+        await store(run)
+        await change(run, (1, 2, 3))
+        old = run.cluster.nodes[0]
+        await run.cluster.until(lambda: history(old).floor == 2)
+        assert not set_aside_folders(old.files)
 
     play(drive)

@@ -479,7 +479,7 @@ def test_a_removed_node_goes_on_alone_and_the_cluster_does_not_notice(way):
         as_of_ms = datetime.fromisoformat(preview.pop("asOf")).timestamp() * 1000
         assert began_ms - 10_000 < as_of_ms < began_ms + 60_000
         counts = {"files": 3, "filesChecked": 3, "filesLacking": 0, "clusterFiles": 2}
-        assert preview == counts | {"bucketsLacking": []}
+        assert preview == counts | {"bucketsLacking": [], "setAsideOn": None}
         await operator.ask(2, "GoOnAlone")
         await c.run(put, run.bucket, "alone", NEW)
         c.kill(power=True)

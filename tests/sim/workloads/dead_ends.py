@@ -131,7 +131,7 @@ async def _look_after(boxes, box):
     problem = f"it is {state}, with the choices {found['choices']} and the troubles {kinds}"
     if found["isJoining"] and state not in REMOVED and _has_group(boxes, box):
         return f"it does not finish joining ({found['error']}); {problem}"
-    has_lost_its_place = state in (*REMOVED, "retired", "spare")
+    has_lost_its_place = state in (*REMOVED, "stalled", "retired", "spare")
     if has_lost_its_place or (state == "split" and box not in _strongest_group(boxes)):
         await _choose(boxes, box, found)
         return problem

@@ -46,6 +46,7 @@ from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.high_water import HighWaterMarks
 from garage_lite.core.workers.membership.service import NodeMembership
 from garage_lite.core.workers.registry import Workers
+from garage_lite.core.workers.retirement import RetirementCopy
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.operations import OPERATIONS
@@ -149,10 +150,18 @@ async def lone(tmp_path: Path) -> AsyncIterator[Lone]:
         yield node
 
 
-def _membership(workers, layout, state, features, metadata_dir):
+def _membership(workers, layout, state, features, set_aside):
     gossip = LayoutGossip(layout, Cluster.without_peers(HERE))
-    set_aside = SetAsideRows(LocalFiles(), metadata_dir, None)
     return NodeMembership(workers, gossip, state, features, set_aside, None, None)
+
+
+async def _open_block_files(tmp_path, files, disk, state, entropy):
+    directories = [DataDirectory(str(tmp_path / "data"))]
+    block_files = await open_packed(
+        files, directories, disk.replica, state, disk.clock, entropy, BlockOptions()
+    )
+    add_metadata_disk(block_files.disks, tmp_path)
+    return block_files
 
 
 @contextlib.asynccontextmanager
@@ -160,11 +169,7 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     files, entropy = LocalFiles(), SystemEntropy()
     disk = await TablesOnDisk.open(tmp_path / "meta")
     tables, state = disk.tables, NodeState(disk.replica, disk.clock)
-    directories = [DataDirectory(str(tmp_path / "data"))]
-    block_files = await open_packed(
-        files, directories, disk.replica, state, disk.clock, entropy, BlockOptions()
-    )
-    add_metadata_disk(block_files.disks, tmp_path)
+    block_files = await _open_block_files(tmp_path, files, disk, state, entropy)
     blocks = lone_blocks(disk.replica, tables, block_files, disk.clock, HERE, BlockLeases())
     keyring = await lone_keyring(tmp_path, disk.replica, tables, disk.clock, HERE)
     budget = MemoryBudget(16 * MIB)
@@ -176,6 +181,7 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     )
     sync, meta = lone_sync(disk, HERE), str(tmp_path)
     record = await LossRecord.load(files, meta, 0)
+    set_aside = SetAsideRows(LocalFiles(), meta, None)
     workers = Workers(
         blocks.store,
         blocks,
@@ -190,6 +196,7 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
         marks=HighWaterMarks(files, meta, disk.store),
         scrub=False,
         minute_of_day=lambda now_us: 0,
+        retirement=RetirementCopy(layout, set_aside, disk.store, disk.clock),
     )
     copies = Copies(storage, objects, Uploads(storage))
     reports = JobFiles(files, str(tmp_path / "bucket-jobs"))
@@ -199,7 +206,7 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     disk.store.has_unaccepted_loss = lambda: record.unaccepted is not None
     features = FeatureGate(layout, NoPeers(), state, lambda _: False)
     context = AdminContext(
-        membership=_membership(workers, layout, state, features, meta),
+        membership=_membership(workers, layout, state, features, set_aside),
         facts=NodeFacts(HERE, "attic", "v0.1.0", "3.11", "garage", "192.0.2.7:3901"),
         clock=disk.clock,
         catalog=catalog,

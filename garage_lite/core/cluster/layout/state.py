@@ -129,6 +129,10 @@ async def _not_known(node: NodeId) -> bool:
     return False
 
 
+async def _nothing(version: LayoutVersion) -> None:
+    pass
+
+
 class ClusterLayout:
     """This node's copy of the layout history, and the administrator's operations on it."""
 
@@ -177,6 +181,8 @@ class ClusterLayout:
         """Asks a peer whether it has no rows outside the catalog."""
         self.on_other_group: Callable[[], None] = lambda: None
         """Called whenever a history arrives that belongs to another group."""
+        self.before_retiring: Callable[[LayoutVersion], Awaitable[None]] = _nothing
+        """Awaited with the newest version before this node gives up its last partition."""
         self._newest_accepted = 0
         """The highest layout version of a message that was accepted."""
         self._listeners: list[Callable[[], None]] = []
@@ -597,6 +603,8 @@ class ClusterLayout:
                 raise _LeftOut
             if changed.current.number > known.current.number:
                 await self._drop_regained(changed)
+            if self.node in known.storage_nodes() and self.node not in changed.storage_nodes():
+                await self.before_retiring(changed.current)
             await self._store(changed, record)
             self.handover = record
             self._publish(changed)

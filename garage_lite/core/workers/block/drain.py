@@ -5,25 +5,31 @@ then hand off its blocks one by one. When no block is left, and no note of a ref
 to be checked (orphan_refs.py), the node can be shut down.
 
 Blocks that set-aside rows need stay after their handoff. They do not count, or such a node would
-never finish retiring.
+never finish retiring. The copy that a node keeps for the retirement itself does count, and is
+released here (core/workers/retirement.py).
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.workers.block.orphan_refs import has_unchecked_references
+from garage_lite.core.workers.retirement import RetirementCopy
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 POLL_SECONDS: Final = 20.0
 EMPTY_POLLS: Final = 30
 """Number of polls before an empty disk is checked again, since walking all directories is
 expensive."""
+
+
+async def _nothing() -> None:
+    pass
 
 
 class DrainWatch:
@@ -36,10 +42,15 @@ class DrainWatch:
         store: BlockStore,
         layout: ClusterLayout,
         has_offered_all: Callable[[], bool] = lambda: False,
+        own_copy: RetirementCopy | None = None,
+        queue_all_again: Callable[[], Awaitable[None]] = _nothing,
     ) -> None:
-        """`has_offered_all` returns whether no block is queued for its handoff, or yet to be."""
+        """`has_offered_all` returns whether no block is queued for its handoff, or yet to be.
+        `queue_all_again` has the blocks queued that have stayed after their handoff."""
         self._store = store
         self._has_offered_all = has_offered_all
+        self._own_copy = own_copy
+        self._queue_all_again = queue_all_again
         self._layout = layout
         self._first_leaf: dict[str, int] = {}
         """The leaf in which a block was last seen, by data directory."""
@@ -51,6 +62,13 @@ class DrainWatch:
     async def work(self) -> StepResult:
         if not self._layout.stores_nothing:
             self.empty = None
+            return IDLE
+        if self._own_copy is not None and self._own_copy.name is not None:
+            self.empty = False
+            if self._has_offered_all():
+                await self._queue_all_again()  # in case the node stops right after the deletion
+                await self._own_copy.delete()
+                await self._queue_all_again()
             return IDLE
         if self.empty and self._polls < EMPTY_POLLS:
             self._polls += 1

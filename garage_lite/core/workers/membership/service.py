@@ -71,6 +71,7 @@ class NodeMembership:
     ) -> None:
         """`failure` says why the rows could not be set aside at this start."""
         self.set_aside = set_aside
+        self.retirement = workers.retirement
         self.history_of = gossip.history_of
         self.failure = failure
         """Why the node has not joined as requested."""
@@ -104,6 +105,7 @@ class NodeMembership:
                 has_role=self._node in history.current.roles,
                 had_role=is_leaving or self._node in former,
                 has_handed_over=not is_leaving and self._workers.drain.empty is True,
+                meets_successor=not layout.compared_peers.isdisjoint(history.current.storage_nodes),
                 has_peers=not layout.single_node,
                 had_peers=bool(former - {self._node}),
             )
@@ -162,6 +164,9 @@ class NodeMembership:
             await self._store_request(None)
             if self._layout.is_removed:
                 await self._lifecycle.pause_as_after_restore()
+            elif self.retirement.name is not None:
+                # The rest of an interrupted drop could be files without their block references.
+                await self._layout.drop_handed_over()
             if self._mesh is not None:
                 await self._mesh.ban_all_peers()
             await self._layout.go_on_alone(role)
@@ -286,6 +291,10 @@ class NodeMembership:
 
     # --- set-aside rows
 
+    def awaiting_owner(self) -> list[str]:
+        """Return the names of the set-aside rows that stay until the owner deletes them."""
+        return [name for name in self.set_aside.names if name != self.retirement.name]
+
     async def delete_set_aside(self, name: str) -> None:
         """Delete set-aside rows, and then the blocks that only they need.
 
@@ -294,7 +303,7 @@ class NodeMembership:
         is_changing = len(self._layout.history.active) > 1
         sync = self._workers.sync
         lacks_rows = self._workers.is_recovering() or sync.has_uncompared_shards()
-        if self.is_joining or is_changing or lacks_rows:
+        if self.is_joining or is_changing or lacks_rows or name == self.retirement.name:
             text = (
                 "Nothing was done: until the layout change and this node's recovery have ended, it"
                 " is not known which blocks the cluster needs."

@@ -7,13 +7,13 @@ from typing import Literal, NotRequired, TypedDict
 from garage_lite.web.admin.api.health import NamedNode
 
 MembershipState = Literal[
-    "spare", "member", "retiring", "retired", "outdated", "banned", "split", "alone"
+    "spare", "member", "retiring", "stalled", "retired", "outdated", "banned", "split", "alone"
 ]
 """Garage Lite: a node's place in its cluster. An `outdated` or `banned` node serves nothing."""
 
 
 class SetAsideRowsInfo(TypedDict):
-    """Garage Lite: the metadata that a node had before it joined its cluster again."""
+    """Garage Lite: the metadata that a node had before it joined again or retired."""
 
     name: str
     """It identifies these rows on this node."""
@@ -55,6 +55,8 @@ class PreviewGoingOnAloneResponse(TypedDict):
     """The checked files of which some content is only on other nodes."""
     bucketsLacking: list[str]
     """The buckets whose list of files only other nodes have."""
+    setAsideOn: str | None
+    """When it set its files aside for its retirement, if it has. They can be imported later."""
     clusterFiles: int | None
     """The number of files that the other nodes have now, or null if none can be asked."""
 

@@ -20,6 +20,7 @@ from garage_lite.core.store.notifications import bucket_name
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
+from garage_lite.core.workers.retirement import MARK
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -45,9 +46,8 @@ ROWS_SET_ASIDE: Final = ConditionKind("rows_set_aside", "review_set_aside", "nod
 
 @finds(ROWS_SET_ASIDE)
 def _set_aside(context: AdminContext, is_reported: bool) -> Details:
-    rows = context.membership.set_aside
-    for name in rows.names:
-        yield {"subject": name, "path": rows.path(name)}
+    for name in context.membership.awaiting_owner():
+        yield {"subject": name, "path": context.membership.set_aside.path(name)}
 
 
 @reads(ops.GetNodeMembership, refresh=False)
@@ -65,17 +65,18 @@ async def get_membership(context: AdminContext, request: None) -> GetNodeMembers
         "isJoining": membership.is_joining,
         "error": membership.failure,
         "setAside": [
-            {"name": name, "path": rows.path(name), "date": _date_of(name)} for name in rows.names
+            {"name": name, "path": rows.path(name), "date": _date_of(name)}
+            for name in membership.awaiting_owner()
         ],
     }
 
 
 def _date_of(name: str) -> str | None:
     try:
-        made = datetime.strptime(name, "%Y-%m-%dT%H-%M-%S.%fZ").replace(tzinfo=UTC)
+        made = datetime.strptime(name.partition(MARK)[0], "%Y-%m-%dT%H-%M-%S.%fZ")
     except ValueError:
         return None
-    return format_date(int(made.timestamp() * 1000))
+    return format_date(int(made.replace(tzinfo=UTC).timestamp() * 1000))
 
 
 @reads(ops.PreviewGoingOnAlone, refresh=False)
@@ -91,12 +92,14 @@ async def preview_going_on_alone(
     as_of_ms = max(workers.copy_check.complete_ms, found.newest_ms)
     if context.membership.state is Membership.RETIRED and context.layout.compared_peers:
         as_of_ms = context.clock.now_ms()  # It still follows the cluster's rights.
+    kept = context.membership.retirement.name
     return {
         "asOf": format_date(as_of_ms) if as_of_ms else None,
         "files": max(found.listed, found.checked),
         "filesChecked": max(found.listed, found.checked) if has_all else found.checked,
         "filesLacking": found.lacking,
         "bucketsLacking": sorted(map(bucket_name, found.buckets_elsewhere)),
+        "setAsideOn": None if kept is None else _date_of(kept),
         "clusterFiles": await _files_of_the_others(context),
     }
 

@@ -64,7 +64,7 @@ export const lacksCopies = ({ safety, notices }) => safety.leastCopies < safety.
 export const isRemoved = ({ state }) => ["outdated", "banned"].includes(state);
 
 /** Return whether this node waits for its owner's choice, or for the role that follows it. */
-export const isUnsettled = (membership) => membership.isJoining || isRemoved(membership) || ["retired", "split"].includes(membership.state);
+export const isUnsettled = (membership) => membership.isJoining || isRemoved(membership) || ["stalled", "retired", "split"].includes(membership.state);
 
 /** Describe a response of GetNodeMembership as {kind, title, text}. */
 export function membershipSummary(membership) {

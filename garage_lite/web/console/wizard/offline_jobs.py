@@ -34,6 +34,7 @@ _REFRESH_SECONDS: Final = 2
 _GOOD_RESULTS: Final = frozenset({"sound", "repaired"})
 _LEAVING_WARNINGS: Final = {
     Membership.RETIRING: "setup.again_retiring",
+    Membership.STALLED: "setup.again_stalled",
     Membership.SPLIT: "setup.again_split",
 }
 

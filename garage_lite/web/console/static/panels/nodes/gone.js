@@ -23,9 +23,9 @@ const label = (plan, by) => t(by ? "gone.replace" : "gone.without", { ...named(p
 
 /** Return the preview, with its nodes divided into those `running` in the other group and the `silent` ones. */
 async function fetchPlan() {
-  const [plan, { otherGroup }] = await Promise.all([read("PreviewLostNodeRemoval"), read("GetNodeMembership")]);
+  const [plan, { otherGroup, state }] = await Promise.all([read("PreviewLostNodeRemoval"), read("GetNodeMembership")]);
   const running = plan.nodes.filter((node) => otherGroup.some(({ id }) => id === node.id));
-  return { ...plan, running, silent: plan.nodes.filter((node) => !running.includes(node)) };
+  return { ...plan, isStalled: state === "stalled", running, silent: plan.nodes.filter((node) => !running.includes(node)) };
 }
 
 export function Gone() {
@@ -63,6 +63,11 @@ function Reconnect({ plan, choose, reload }) {
 function Options({ plan, choose }) {
   const { verdict, nodes, running, silent, replacements, copies, copiesAfter } = plan;
   if (!nodes.length) return html`<${Notice} kind="good">${t("health.good_text")}<//>`;
+  // The verdict counts only the copies of the layout, and not the one that a retiring box keeps.
+  if (verdict === "no_copy" && plan.isStalled) {
+    return html`<${Health} kind="warn" title=${t("membership.stalled")} text=${t("membership.stalled_text")}>
+      <div><a class="button primary" href=${to("nodes", "membership")}>${t("membership.see")}</a></div><//>`;
+  }
   const button = (by, isFirst) => html`<div><button class="button ${verdict !== "safe" ? "danger" : isFirst ? "primary" : ""}" onClick=${() => choose(by)}>${label(plan, by)}</button></div>`;
   return html`
     <${Health} kind=${TONES[verdict]} title=${t(verdictKey(plan))} text=${explanation(plan)}>

@@ -14,6 +14,10 @@ import { SetAsideImportDialog } from "../transfer/set-aside-dialog.js";
 
 const POLL_SECONDS = 2;
 const GUIDE = "/manual/guide/more-boxes#if-your-box-was-removed";
+const ALONE_HINTS = {
+  retired: "membership.alone_retired_hint",
+  stalled: "membership.alone_stalled_hint",
+};
 
 /** Return whether an error is what a node gives while it restarts. */
 const isRestarting = (error) => [0, 502, 503].includes(error?.status);
@@ -52,7 +56,11 @@ const Failure = ({ why }) => html`<${Notice} kind="bad">${t("membership.failed",
 export function MembershipNotice({ membership }) {
   const link = (text) =>
     html`<a class="button small" href=${to("nodes", "membership")}>${t(text)}</a>`;
-  if (membership.isJoining || membership.choices.includes("join_again")) {
+  if (
+    membership.isJoining ||
+    membership.choices.includes("join_again") ||
+    membership.state === "stalled"
+  ) {
     const kind = membership.state === "alone" ? "" : "warn";
     return html`<${Notice} kind=${kind} action=${link("membership.see")}>
       ${membershipSummary(membership).title}<//>`;
@@ -70,7 +78,7 @@ function Choices({ membership, reload, joined }) {
     <${Card} key=${choice} title=${t(`membership.${choice}`)}><p>${hint}</p>
       <div><button class="button" onClick=${() => setDialog(choice)}>${t(`membership.${choice}`)}</button></div><//>`;
   const joinHint = state === "split" ? "membership.join_split_hint" : "membership.join_hint";
-  const aloneHint = state === "retired" ? "membership.alone_retired_hint" : "membership.alone_hint";
+  const aloneHint = ALONE_HINTS[state] ?? "membership.alone_hint";
   // Unless the other group is waiting for this box, leaving its own is rarely what the owner wants.
   const stay = state === "split" && html`<${KeepGroup} key="stay" others=${named(otherGroup)} />`;
   const cards = html`
@@ -131,6 +139,11 @@ function AloneDialog({ isSplit, close, reload }) {
 
 /** What the box would serve alone, from a response of PreviewGoingOnAlone. */
 function OwnCopy({ found, isSplit }) {
+  if (found.setAsideOn) {
+    return html`<div class="stack">
+      <${Notice} kind="warn">${t("alone.set_aside", { when: dateTime(found.setAsideOn) })}<//>
+      <p>${t("alone.set_aside_rights")}</p><p>${t("alone.one_copy")}</p></div>`;
+  }
   const { asOf, files, filesChecked, filesLacking, bucketsLacking, clusterFiles } = found;
   const isCounted = filesChecked >= files;
   const sentences = [t("alone.files", { n: files })];

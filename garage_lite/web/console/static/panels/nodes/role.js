@@ -29,6 +29,8 @@ export function Role({ node, nodes, layout, close, reload }) {
     close();
     await reload();
   };
+  const others = [...layout.roles, ...layout.stagedRoleChanges].filter(({ id }) => id !== node.id);
+  const hasOtherRole = others.some((each) => !each.remove);
   const pin = place ? [{ id: node.id, name: nodeName(node), good: true, place }] : [];
   return html`
     <${FormDialog} title=${t("role.title", { name: nodeName(node) })} action=${t("role.stage")} close=${close} submit=${submit} reload=${reload} wide>
@@ -44,7 +46,7 @@ export function Role({ node, nodes, layout, close, reload }) {
       <div class="stack tight"><strong>${t("role.place")}</strong><p class="hint">${t("role.place_hint")}</p>
         <${WorldMap} nodes=${pin} pick=${setPlace} />
         <${Coordinates} place=${place} set=${setPlace} /></div>
-      ${layout.roles.length > 1 && layout.roles.some(({ id }) => id === node.id) && html`<button type="button" class="button quiet danger" onClick=${remove}>${t("role.remove")}</button>`}
+      ${hasOtherRole && layout.roles.some(({ id }) => id === node.id) && html`<button type="button" class="button quiet danger" onClick=${remove}>${t("role.remove")}</button>`}
       ${nodes.length > 1 ? null : html`<p class="soft small-text">${t("role.alone")}</p>`}
     <//>`;
 }
