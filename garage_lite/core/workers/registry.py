@@ -333,8 +333,7 @@ class Workers:
     def _has_offered_all_blocks(self) -> bool:
         """The queue looks empty until it has been counted after a start. The blocks of a disk that
         is missing are not found, and so are not queued."""
-        sees_all_blocks = self.store.has_all_disks and not self.store.files.is_indexing
-        is_known = self.resync.counts.is_exact and sees_all_blocks
+        is_known = self.resync.counts.is_exact and self.store.has_all_disks
         return is_known and not (self.block_moves.has_partitions_left() or self.resync.length)
 
     def _is_presence_check_running(self) -> bool:
