@@ -157,4 +157,4 @@ def test_a_box_without_a_full_copy_says_so(tmp_path):
             node.kill()
         cluster.until(lambda: home.connections() == 0)
         assert refusal(owner.call("GET", f"/api/objects/{bucket}")) == "offline_partial"
-        assert b"does not store a full copy" in ann.log_in("ann").body
+        assert b"show the files by itself" in ann.log_in("ann").body

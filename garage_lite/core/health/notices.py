@@ -22,6 +22,7 @@ class NoticeKind(Enum):
     ALARM = "alarm"
     RECOVERING = "recovering"
     JOINING = "joining"
+    STALLED = "stalled"
     RETIRING = "retiring"
     REBALANCING = "rebalancing"
     COPYING_PAUSED = "copying_paused"
@@ -59,6 +60,8 @@ class NodeProgress:
     backlog_bytes: int = 0
     """What it has yet to fetch from the other replicas of recent uploads."""
     is_checking: bool = False
+    is_stalled: bool = False
+    """It is retiring, and reaches no node that could take its data."""
     is_silent: bool = False
     """It is connected, but did not report its state."""
     has_alarm: bool = False
@@ -82,7 +85,8 @@ def notices(nodes: Sequence[NodeProgress], *, has_layout: bool, is_changing: boo
         blocking = (node for node in nodes if node.is_up and node.refuses_rows)
         about += [(NoticeKind.REBALANCING, node.name) for node in blocking]
     kinds = {kind for kind, _ in about}
-    if is_changing and kinds.isdisjoint({NoticeKind.JOINING, NoticeKind.RETIRING}):
+    explaining = {NoticeKind.JOINING, NoticeKind.STALLED, NoticeKind.RETIRING}
+    if is_changing and kinds.isdisjoint(explaining):
         kinds.add(NoticeKind.REBALANCING)
     sizes = {NoticeKind.FORWARDING: -(-sum(node.backlog_bytes for node in nodes) // 1_000_000)}
     return [
@@ -104,7 +108,7 @@ def _kinds(node: NodeProgress) -> Iterator[NoticeKind]:
     if node.is_joining:
         yield NoticeKind.JOINING
     elif node.is_retiring:
-        yield NoticeKind.RETIRING
+        yield NoticeKind.STALLED if node.is_stalled else NoticeKind.RETIRING
     elif node.is_recovering:
         yield NoticeKind.RECOVERING
     elif node.is_copying:

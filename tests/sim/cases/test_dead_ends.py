@@ -71,7 +71,7 @@ def test_a_joining_box_does_not_follow_its_former_group_again():
         await asyncio.sleep(20)
         assert await boxes.these_boxes_are_gone(a) and await boxes.these_boxes_are_gone(b)
         assert await boxes.retire(b, c)
-        await asyncio.sleep(30)
+        await boxes.cluster.until(lambda: c.running.membership.state.value == "retired")
         boxes.heal()
         assert await boxes.join_by_invitation(c, a)
         boxes.cut_off(a)

@@ -146,6 +146,8 @@ def test_the_old_box_has_every_file_until_the_last_block_has_moved(way):
         await old.start()
         await fast_forward(3000)
         assert await membership(operator, 0) == ("stalled", 0)
+        notices = (await operator.troubles(0))["notices"]
+        assert [each["kind"] for each in notices] == ["offline", "stalled"]
         if way == "go on alone":
             assert (await operator.ask(0, "PreviewGoingOnAlone"))["setAsideOn"] is not None
             await operator.ask(0, "GoOnAlone")

@@ -17,7 +17,8 @@ RETURN_SECONDS = 30
 """Long enough for the boxes to connect, and to compare their layouts."""
 ROLE_SECONDS = 120
 """Long enough for a role to bring back a box that first waits for other removed boxes."""
-ROUNDS = 30
+ROUNDS = 60
+"""The retirement of a box can take two deletion delays."""
 ROUND_SECONDS = 30
 WORKING = ("member", "alone")
 REMOVED = ("outdated", "banned")

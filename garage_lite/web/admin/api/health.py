@@ -234,8 +234,9 @@ class ClusterNotice(TypedDict):
     """Garage Lite: a state that is not fully healthy, but raises no alert."""
 
     kind: str
-    """`no_layout`, `offline`, `no_report`, `alarm`, `recovering`, `joining`, `retiring`,
-    `rebalancing`, `copying_paused`, `copying`, `forwarding`, `checking` or `compaction_stopped`"""
+    """`no_layout`, `offline`, `no_report`, `alarm`, `recovering`, `joining`, `stalled`,
+    `retiring`, `rebalancing`, `copying_paused`, `copying`, `forwarding`, `checking` or
+    `compaction_stopped`"""
     names: list[str]
     """Names of the nodes concerned. For `rebalancing`, those that can't store data"""
     megabytes: NotRequired[int]

@@ -25,6 +25,7 @@ from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.kinds import REFUSES_WRITES, HealthCondition, kind_named
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
+from garage_lite.core.layout.membership import Membership
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.fan_out import on_nodes
 from garage_lite.web.admin.handlers.cluster import (
@@ -249,6 +250,7 @@ def _progress(
         is_copying=is_fetching or is_catching_up(context, node),
         backlog_bytes=backlog_bytes(report) if report else 0,
         is_checking=bool(report and (report.get("checking") or report.get("comparing"))),
+        is_stalled=node == context.facts.node and context.membership.state is Membership.STALLED,
         is_silent=is_silent,
         has_alarm=bool(report and report.get("alarms")),
         has_stopped_compacting=bool(report and report.get("compactionError")),

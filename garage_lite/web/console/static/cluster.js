@@ -74,6 +74,9 @@ export function membershipSummary(membership) {
   if (state === "retired" && membership.setAside.length) {
     return { kind: "warn", title: t("membership.retired"), text: t("membership.retired_set_aside_text") };
   }
+  if (state === "alone" && membership.setAside.length) {
+    return { kind: "warn", title: t("membership.alone"), text: t("membership.alone_set_aside_text") };
+  }
   const kind = ["member", "alone"].includes(state) ? "good" : "warn";
   return { kind, title: t(`membership.${state}`), text: t(`membership.${state}_text`, named(otherGroup)) };
 }

@@ -36,8 +36,8 @@ export function Membership() {
   const page = (membership) => html`
     <${Health} ...${membershipSummary(membership)} />
     ${membership.error && html`<${Failure} key="failure" why=${membership.error} />`}
-    <${Choices} key="choices" membership=${membership} reload=${reload} joined=${joined} />
     ${membership.setAside.map((rows) => html`<${SetAside} key=${rows.name} rows=${rows} reload=${reload} />`)}
+    <${Choices} key="choices" membership=${membership} reload=${reload} joined=${joined} />
     <div class="row"><a href=${to("overview")}>${t("do.open", { page: t("shell.overview") })}</a>
       <a href=${GUIDE} target="_blank">${t("membership.guide")}</a></div>`;
   return html`
