@@ -25,8 +25,8 @@ class Recipe:
             self.upload(key)
         cluster.settle()
 
-    def upload(self, key):
-        self.files[key] = key.encode() + CONTENT
+    def upload(self, key, content=CONTENT):
+        self.files[key] = key.encode() + content
         self.client.put_object(Bucket="photos", Key=key, Body=self.files[key])
 
     def delete(self):
@@ -126,6 +126,9 @@ def test_an_older_node_is_retired_added_again_made_a_gateway_and_replaces_anothe
 @pytest.mark.parametrize("release", WITHOUT_JOINING_AGAIN)
 def test_an_older_node_that_missed_its_handover_gets_its_role_once_it_is_updated(start, release):
     recipe, (a, b, c, d) = start(release, older=3)
+    for number in range(12):  # A node without any row may get a role, and each lacks a quarter.
+        recipe.upload(f"block {number}", CONTENT * 4)
+    recipe.cluster.settle()
     d.stop()
     recipe.apply(without=[d])
     recipe.skip_dead()
