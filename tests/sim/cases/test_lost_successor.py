@@ -203,6 +203,19 @@ def test_the_old_box_keeps_its_copy_while_it_may_overlook_blocks(monkeypatch, ow
     play(drive, copies=1)
 
 
+def test_a_box_is_not_called_empty_because_it_was_before_it_got_its_role():
+    async def drive(run):
+        first, second = run.cluster.nodes
+        await store(run)
+        await run.cluster.until(lambda: second.running.workers.drain.empty)
+        await change(run, (0, 1))
+        await acknowledged(run)
+        assert second.id in history(first).current.roles
+        assert second.running.workers.drain.empty is None
+
+    play(drive, copies=1)
+
+
 def test_a_box_without_room_for_the_copy_retires_all_the_same():
     async def drive(run):
         old = run.cluster.nodes[0]

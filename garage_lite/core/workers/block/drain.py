@@ -58,6 +58,12 @@ class DrainWatch:
         self.empty: bool | None = None
         """Whether no block is left. None if this node still owns a partition or has not been
         checked yet."""
+        layout.on_change(self._forget_result)
+
+    def _forget_result(self) -> None:
+        """A node can get a role, store blocks and lose the role between two steps."""
+        if not self._layout.stores_nothing:
+            self.empty = None
 
     async def work(self) -> StepResult:
         if not self._layout.stores_nothing:
