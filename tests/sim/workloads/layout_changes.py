@@ -144,9 +144,17 @@ async def a_single_box_grows(run):
         await settled(run)
         await asyncio.sleep(chance.choice((10, 120)))
         await owner.check()
+    await _delete_set_aside_rows(run)
     await owner.work_for_days(members(run))
     await owner.check()
     await at_rest(run)
+
+
+async def _delete_set_aside_rows(run):
+    """A box that gets a role before its retirement has ended keeps its files for its owner."""
+    for node in run.cluster.nodes:
+        for name in node.running.membership.awaiting_owner():
+            await node.run(lambda running, name=name: running.membership.delete_set_aside(name))
 
 
 async def versions_across_layouts(run):
