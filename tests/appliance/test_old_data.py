@@ -298,9 +298,10 @@ async def test_a_disk_of_the_earlier_node_can_be_added_although_it_is_mounted():
     assert await _leftover_disks(SimpleNamespace(machine=machine)) == {left.path: left}
 
 
-@pytest.mark.parametrize("state", ["retiring", "retired", "split"])
+@pytest.mark.parametrize("state", ["retiring", "stalled", "retired", "split"])
 def test_the_page_says_what_the_other_boxes_lose(state):
     page = _leaving_intro(SimpleNamespace(t=partial(translate, "en")), Membership(state))
     assert "go out of reach" in page and "uses the disk" in page
     assert ("the cluster may still need it" in page) is (state == "retiring")
+    assert ("may have the only copy of your files" in page) is (state == "stalled")
     assert ("lose its copies" in page) is (state == "split")

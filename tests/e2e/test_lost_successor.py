@@ -6,7 +6,7 @@ import random
 from contextlib import ExitStack
 from pathlib import Path
 
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Page, expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import opened
@@ -33,6 +33,24 @@ def started(stack: ExitStack, directory: Path) -> Appliance:
     box.start()
     stack.callback(box.kill)
     return box
+
+
+def see_that_the_last_role_can_be_replaced(page: Page) -> None:
+    """The dead box can lose its role once another role is staged. Nothing is applied."""
+    open_panel(page, "nodes")
+    remove = page.get_by_role("button", name="Remove this node from the cluster")
+    card(page, "attic").get_by_role("button", name="Edit").click()
+    expect(page.get_by_role("button", name="Stage change")).to_be_visible()
+    expect(remove).to_have_count(0)
+    page.get_by_role("dialog").get_by_role("button", name="Cancel").click()
+    card(page, "home").get_by_role("button", name="Assign a role").click()
+    page.get_by_role("dialog").locator("[name=zone]").fill("home")
+    page.get_by_role("button", name="Stage change").click()
+    expect(page.get_by_role("button", name="Discard changes")).to_be_visible()
+    card(page, "attic").get_by_role("button", name="Edit").click()
+    expect(remove).to_be_visible()
+    page.get_by_role("dialog").get_by_role("button", name="Cancel").click()
+    open_panel(page, "overview")
 
 
 def test_the_old_box_gets_its_files_back(browser: Browser, tmp_path: Path) -> None:
@@ -62,6 +80,7 @@ def test_the_old_box_gets_its_files_back(browser: Browser, tmp_path: Path) -> No
 
         open_panel(page, "overview")
         see_heading(page, STALLED)
+        see_that_the_last_role_can_be_replaced(page)
         look(page, "stalled-overview")
         follow(page, "This box is gone")
         see_heading(page, STALLED)
