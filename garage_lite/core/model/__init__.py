@@ -8,6 +8,8 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     ordering       the sort orders and the name search of the file browser
     system_files   the hidden and temporary files of programs
     mass_changes   when many deleted or replaced files raise an alert
+    changes/       the counts of such files, and whose are counted
+    authors        who wrote a version
     former_names   the names that a renamed version has had
     confirmation   which writes came after the confirmation of a job
     thumbnail_images  the images that are accepted as thumbnails

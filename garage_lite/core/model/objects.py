@@ -50,6 +50,8 @@ label, since all objects are stored alike. An older node returns it like any sto
 MOVED: Final = "moved"
 """The attribute of a delete marker whose object was moved to another name: True, or the dates of
 that version and of its last rename before."""
+MOVED_VERSION: Final = "moved-version"
+"""A further attribute of such a delete marker: the ETag and the author of the moved version."""
 DELETED_BY_JOB: Final = "job"
 """The attribute of a delete marker that holds the creation time of the job that wrote it. It only
 groups the rows of the bin (core/store/versions/deletions.py), so an older node may ignore it."""
@@ -59,8 +61,8 @@ RENAMED_FROM: Final = "renamed"
 """The attribute that holds the id which a version had before its key was renamed."""
 RENAMED_BY: Final = "renamer"
 """The attribute of a drive's rename: [key id, old name, whether it may be the backup of a save]."""
-_WRITER: Final = "writer"
-"""The attribute that holds the id of the access key that wrote a version."""
+REPLACED_BY_RENAME: Final = "replaced"
+"""The attribute of a version that a rename has made an old one: [the time, the rename's author]."""
 THUMBNAIL: Final = "thumbnail"
 """The attribute that holds the fields of a version's `Thumbnail`."""
 _THUMBNAIL_BYTES: Final = msgpack.packb(THUMBNAIL)
@@ -402,16 +404,6 @@ def is_without_blocks(data: bytes) -> bool:
     much.
     """
     return data[_KIND_AT : _KIND_AT + 1] in _WITHOUT_BLOCKS
-
-
-def with_writer(attributes: LwwMap[Any], writer: str | None) -> LwwMap[Any]:
-    """Return the attributes of a new version with the id of the access key that writes it."""
-    return attributes if writer is None else attributes.set(_WRITER, writer, 0)
-
-
-def writer_of(attributes: LwwMap[Any]) -> str | None:
-    """Return the id of the access key that wrote a version, if that was recorded."""
-    return attributes.get(_WRITER)
 
 
 def thumbnail_of(attributes: LwwMap[Any]) -> Thumbnail | None:

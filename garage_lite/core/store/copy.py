@@ -28,6 +28,7 @@ from garage_lite.core.errors import ContentGone, InvalidRange, NotAllowedHere
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
 from garage_lite.core.limits import PUT_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
+from garage_lite.core.model.authors import with_writer
 from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD, PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
@@ -42,7 +43,6 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
     VersionKind,
     thumbnail_of,
-    with_writer,
 )
 from garage_lite.core.model.quotas import Growth
 from garage_lite.core.model.rowkeys import (

@@ -21,12 +21,13 @@ from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import Block, acl_of, blocks
+from garage_lite.core.model.authors import writer_of
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.former_names import FormerName, digest_of, key_at, name_at
 from garage_lite.core.model.lifecycle import DAY_MS, EMPTIED, shortest_period
 from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
-from garage_lite.core.model.objects import MOVED, RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
+from garage_lite.core.model.objects import MOVED, RENAMED_BY, RENAMED_FROM, ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.rowkeys import timestamp_from_text
 from garage_lite.core.model.tags import from_attributes

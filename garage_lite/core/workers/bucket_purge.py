@@ -22,13 +22,14 @@ from garage_lite.core.errors import (
     NotFound,
     ObjectLocked,
 )
+from garage_lite.core.model.authors import writer_of
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.former_names import renamed_us
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
-from garage_lite.core.model.objects import RENAMED_BY, ObjectVersion, writer_of
+from garage_lite.core.model.objects import RENAMED_BY, ObjectVersion
 from garage_lite.core.model.vault import vault_locks
 from garage_lite.core.records import pack
 from garage_lite.core.store.listing.pages import VersionEntry, VersionPage

@@ -25,6 +25,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, QuorumNotReached
 from garage_lite.core.hlc import MAX_LEAD_US, too_far_ahead
+from garage_lite.core.model.authors import NODE, recorded_in
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import (
     NONCURRENT_SINCE,
@@ -75,7 +76,11 @@ async def expire_current(
 
     Return the number of keys deleted.
     """
-    wanted = [DeleteKey(key, None, WriteCondition(if_version=version)) for key, version in expired]
+    writer = recorded_in(bucket, NODE)
+    wanted = [
+        DeleteKey(key, None, WriteCondition(if_version=version), writer=writer)
+        for key, version in expired
+    ]
     results = await objects.delete_many(bucket, wanted, expired=True)
     return sum(not isinstance(result, CallerError) for result in results)
 

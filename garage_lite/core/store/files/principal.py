@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from garage_lite.core.model import authors
 from garage_lite.core.records import pack, stored, unpack
 
 if TYPE_CHECKING:
@@ -49,6 +50,15 @@ class Principal(NamedTuple):
     def of_link(cls, link: ShareLink, client: Client | None) -> Principal:
         """The caller has checked that the link is valid, and its password."""
         return cls(Kind.LINK, client, link=link)
+
+    @property
+    def author(self) -> str:
+        """Whose changes these are. See core/model/authors.py."""
+        if self.kind is Kind.KEY:
+            return self.id
+        if self.kind in (Kind.LINK, Kind.VISITOR):
+            return authors.ANONYMOUS
+        return authors.of_account(self.id)
 
     def pack(self) -> list[Any]:
         return [self.kind, self.client and pack(self.client), self.id, self.link]

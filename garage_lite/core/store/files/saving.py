@@ -17,11 +17,12 @@ from typing import Final
 
 from garage_lite.core.errors import AccessDenied, DiskFull, GarageLiteError
 from garage_lite.core.limits import KIB
+from garage_lite.core.model.authors import writer_of
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.file_dates import Headers
-from garage_lite.core.model.former_names import FORMER_NAMES, key_at, renamed_us
+from garage_lite.core.model.former_names import former_paths, renamed_us
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
-from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, ObjectVersion, writer_of
+from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM, ObjectVersion
 from garage_lite.core.model.system_files import (
     is_editor_content,
     is_lock_file,
@@ -116,8 +117,10 @@ def _only_name(key: bytes, version: ObjectVersion | VersionEntry) -> bytes:
     libfuse renames a file that is deleted before its close has been handled. That does not count.
     """
     attributes, is_hidden = version.attributes, key.startswith(parent_of(key) + b".fuse_hidden")
-    if is_hidden and len(attributes.get(FORMER_NAMES) or ()) == 1:
-        return key_at(attributes, key, 0)
+    paths = former_paths(attributes, key)
+    if is_hidden and len(paths) == 1:
+        first = paths[0].path or key
+        return first if parent_of(first) == parent_of(key) else key
     return b"" if RENAMED_FROM in attributes.entries else key
 
 

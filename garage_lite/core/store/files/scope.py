@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Protocol, Self
 
 from garage_lite.core.errors import NoSuchKey, NoSuchVersion
-from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.authors import recorded_in
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.copy import Copies
-from garage_lite.core.store.files.principal import Kind, Principal
+from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import FileFacts, Rights
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
@@ -46,10 +47,8 @@ class Scope:
 
     @property
     def writer(self) -> str | None:
-        """The access key to record in a new version, so that the owner can purge its writes."""
-        kind, _, id_, _ = self.rights.principal
-        is_recorded = kind is Kind.KEY and self.bucket.versioning.value == Versioning.ENABLED
-        return id_ if is_recorded else None
+        """The author to record in a new version, so that the owner can undo or purge it."""
+        return recorded_in(self.bucket, self.rights.principal.author)
 
     def in_bucket(self, bucket: Bucket) -> Self:
         """Return the same principal's files in another bucket."""

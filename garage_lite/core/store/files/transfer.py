@@ -232,6 +232,8 @@ class Transfers(Scope):
             and (options.is_old or old.etag != renamed.version.etag)
         ):
             watched.lost(replaced, old)
+        if renamed.version.has_data:
+            watched.stored(new_key, renamed.version)
         if not renamed.is_complete:
             raise NotTransferred(Reason.KEPT)
         return renamed.version.size if renamed.version.has_data else None
@@ -300,7 +302,16 @@ class Transfers(Scope):
 
         checked = None if rights.is_administrator else authorize
         keeps = self.keeps if replace else None
-        return RenameRequest(self.bucket, key, new_key, replace, keeps, options, authorize=checked)
+        return RenameRequest(
+            self.bucket,
+            key,
+            new_key,
+            replace,
+            keeps,
+            options,
+            authorize=checked,
+            author=rights.principal.author,
+        )
 
     def _loses_protection(
         self, key: bytes, new_key: bytes, version: ObjectVersion, is_newest: bool

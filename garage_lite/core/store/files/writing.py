@@ -144,7 +144,9 @@ class Writing(Scope):
         claims = [CompletedPart(number, etag) for number, etag in enumerate(etags, 1)]
         # A repeated request finds its own file, and the store then repeats the result.
         guard = await self._guard(key, None if replaces is None else [*replaces, upload.hex()])
-        request = CompleteRequest(self.bucket, key, upload, claims, size=size, guard=guard)
+        request = CompleteRequest(
+            self.bucket, key, upload, claims, size=size, guard=guard, writer=self.writer
+        )
         return await Watched.of(self).complete(request)
 
     async def abort_upload(self, key: bytes, upload: VersionId) -> None:

@@ -42,6 +42,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.limits import OBJECT_BYTES_MAX
+from garage_lite.core.model.authors import with_writer
 from garage_lite.core.model.block_lists import LIST_PARTS, PartEntry, encode_part_list
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.object_lock.retention import lock_of
@@ -53,7 +54,6 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
     Supersedes,
     VersionKind,
-    with_writer,
 )
 from garage_lite.core.model.quotas import Usage, check_growth, has_quotas
 from garage_lite.core.model.rowkeys import (

@@ -39,17 +39,18 @@ from garage_lite.core.errors import (
     VersioningChanged,
 )
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
+from garage_lite.core.model.authors import author_of, with_writer
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.former_names import renamed_ms
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import (
     DELETED_BY_JOB,
     MOVED,
+    MOVED_VERSION,
     ObjectVersion,
     Supersedes,
     VersionKind,
     live_versions,
-    with_writer,
 )
 from garage_lite.core.model.quotas import Growth, has_quotas
 from garage_lite.core.model.rowkeys import (
@@ -104,7 +105,7 @@ class DeleteKey(NamedTuple):
     bypass: bool = False
     """Whether a retention in governance mode is ignored."""
     writer: str | None = None
-    """The access key to record in a new delete marker."""
+    """The author to record in a new delete marker."""
     is_move: bool = False
     """Whether the object has been copied to a new name."""
     job_ms: int | None = None
@@ -239,6 +240,9 @@ class _Deletion:
         if wanted.is_move and versioning is Versioning.ENABLED:
             dates = [moved.mtime_ms, renamed_ms(moved.attributes)] if moved else True
             attributes = attributes.set(MOVED, dates, 0)
+            if moved:
+                described = [moved.etag, author_of(moved.attributes)]
+                attributes = attributes.set(MOVED_VERSION, described, 0)
         elif wanted.job_ms is not None and self._versioning is Versioning.ENABLED:
             attributes = attributes.set(DELETED_BY_JOB, wanted.job_ms, 0)
         marker = ObjectVersion(

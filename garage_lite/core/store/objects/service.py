@@ -14,6 +14,7 @@ from garage_lite.core.cluster.table.version_changes import Versions
 from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.errors import BlockMissing, CallerError, NoSuchKey, NoSuchVersion
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId, VersionId
+from garage_lite.core.model.authors import with_writer
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName, rules_of
 from garage_lite.core.model.object_lock.retention import Retention, VersionLock
@@ -24,7 +25,6 @@ from garage_lite.core.model.objects import (
     ObjectVersion,
     VersionKind,
     live_versions,
-    with_writer,
 )
 from garage_lite.core.model.quotas import Growth, has_quotas
 from garage_lite.core.model.rowkeys import inline_row, object_prefix

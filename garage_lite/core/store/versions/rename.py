@@ -33,6 +33,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.ids import VersionId
 from garage_lite.core.limits import KEY_BYTES_MAX
+from garage_lite.core.model.authors import recorded_in
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.compatibility import check_addressable
 from garage_lite.core.model.notifications.rules import EventName
@@ -144,6 +145,8 @@ class _Rename:
         """The copy of the newest version of the last pass."""
         self._has_newer = False
         """Whether the old name was written to during the last pass."""
+        self._leaves_history = False
+        """Whether the current version moves without an older one that may have content."""
 
     async def run(self, batches: RenameBatches | None) -> Renamed:
         self._moved = await self._pass(batches if self._options.extent == "all" else None)
@@ -207,6 +210,10 @@ class _Rename:
                 if not is_live:
                     continue
                 if self._stays(version, is_newest=not newest):
+                    is_empty_file = version.has_data and not version.size
+                    if self._options.extent == "current" and is_empty_file:
+                        continue  # Clients empty a file before they write it.
+                    self._leaves_history = self._options.extent == "current"
                     break
                 if request.authorize is not None:
                     request.authorize(version, not newest)
@@ -242,7 +249,7 @@ class _Rename:
                     survey.copies.setdefault(origin, version)
                 if first is not None and plan.is_same_place(first.timestamp, version.timestamp):
                     last_beside_first = version.timestamp
-                if is_live and version.has_data and version.mtime_ms > survey.head.mtime_ms:
+                if is_live and plan.came_after(version, survey.head):
                     last_newer = min(last_newer, version.timestamp)
                 survey.lowest = min(survey.lowest, version.timestamp)
         if first is not None:
@@ -311,12 +318,13 @@ class _Rename:
     async def _copy_head(self, survey: _Survey) -> ObjectVersion:
         """Raises _Changed or VersioningChanged."""
         head, expected = survey.head, plan.visible(survey.there)
+        author = self._request.author
         now = self._now_us(), self._storage.clock.now_us()
         if survey.is_below:
-            return await self._copy_below(survey, plan.as_noncurrent(head, *now))
+            return await self._copy_below(survey, plan.as_noncurrent(head, author, *now))
         if expected is not None and self._moved is None and self._keeps_versions:
             await self._tables.active.rewrite_version(
-                self._target, plan.as_noncurrent(expected, *now)
+                self._target, plan.as_noncurrent(expected, author, *now)
             )
 
         def check(alive: Versions, new: ObjectVersion) -> None:
@@ -350,7 +358,15 @@ class _Rename:
         """Store a copy. Raises _Changed if the version has been removed."""
         bucket, key = self._request.bucket, self._request.target
         now_ms = self._storage.clock.now_ms()
-        copy = plan.copy_of(version, stamp, supersedes, self._request, now_ms, self._now_us())
+        copy = plan.copy_of(
+            version,
+            stamp,
+            supersedes,
+            self._request,
+            now_ms,
+            self._now_us(),
+            leaves_history=self._leaves_history,
+        )
         try:
             storing = VersionCopy(self._storage, bucket, key, version, copy, place)
             copy = await storing.store()
@@ -387,8 +403,9 @@ class _Rename:
         if head.has_data and not self._options.is_old:
             await events.created(request.bucket, request.target, EventName.COPY, first)
         if is_alone := self._options.extent == "current":
-            unchanged, by = WriteCondition(if_version=head), self._options.renamed_by or (None,)
-            marker = DeleteKey(request.source, None, unchanged, writer=by[0], is_move=True)
+            unchanged = WriteCondition(if_version=head)
+            writer = recorded_in(request.bucket, request.author)
+            marker = DeleteKey(request.source, None, unchanged, writer=writer, is_move=True)
             (result,) = await delete_many(self._storage, request.bucket, [marker])
             if isinstance(result, CallerError):
                 raise RenameRefused(Obstacle.CHANGED) from result

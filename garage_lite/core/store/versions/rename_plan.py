@@ -25,13 +25,18 @@ from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import Conflict
 from garage_lite.core.hlc import date_of
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
+from garage_lite.core.model.authors import NODE, with_writer
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.file_dates import Headers
 from garage_lite.core.model.former_names import (
     FILE_NAMES,
     FORMER_NAMES,
-    with_file_name,
+    FORMER_PATHS,
+    FormerName,
+    FormerPath,
+    renamed_ms,
     with_former_name,
+    with_former_path,
 )
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE, rules_for
 from garage_lite.core.model.object_lock.retention import LEGAL_HOLD, RELEASED, RETENTION
@@ -39,6 +44,7 @@ from garage_lite.core.model.objects import (
     IMPORTED,
     RENAMED_BY,
     RENAMED_FROM,
+    REPLACED_BY_RENAME,
     THUMBNAIL,
     ObjectVersion,
     Supersedes,
@@ -116,6 +122,8 @@ class RenameRequest:
     changes. It raises if the requester may not move it. None is for the administrator."""
     keeps: Keeps | None = None
     options: Options = field(default_factory=Options)
+    author: str = field(default=NODE, kw_only=True)
+    """Who renames it. See core/model/authors.py."""
 
 
 def visible(alive: Sequence[ObjectVersion]) -> ObjectVersion | None:
@@ -136,6 +144,12 @@ def is_in_the_way(request: RenameRequest, head: ObjectVersion, there: ObjectVers
     """
     is_folder = request.target.endswith(b"/") and not (head.size or there.size)
     return head.has_data and there.has_data and not (request.replace or is_folder)
+
+
+def came_after(version: ObjectVersion, returning: ObjectVersion) -> bool:
+    """Return whether a version stays above a safety copy that returns to its document."""
+    is_moved_here_since = renamed_ms(version.attributes) > renamed_ms(returning.attributes)
+    return version.has_data and (version.mtime_ms > returning.mtime_ms or is_moved_here_since)
 
 
 def expires_old_versions(bucket: Bucket, key: bytes) -> bool:
@@ -188,20 +202,24 @@ def copy_of(
     request: RenameRequest,
     now_ms: int,
     now_us: int,
+    *,
+    leaves_history: bool = False,
 ) -> ObjectVersion:
     """Return the row of a version under the new name. Its dates and its lock stay as they are.
 
     `now_us` dates the attribute that names the origin, which tells a mirror that the key changed.
     """
+    attributes = version.attributes
+    if IMPORTED in attributes.entries:
+        attributes = with_writer(attributes, NODE)
     entries = {
-        name: entry
-        for name, entry in version.attributes.entries.items()
-        if name not in _NOT_CARRIED
+        name: entry for name, entry in attributes.entries.items() if name not in _NOT_CARRIED
     }
     names = with_former_name(version.attributes, request.source, now_ms)
     entries[FORMER_NAMES], meta = Lww(now_us, names), version.meta
-    if file_names := with_file_name(version.attributes, request.source, request.target):
-        entries[FILE_NAMES] = Lww(now_us, file_names)
+    if version.has_data:
+        left = _path_left(request, FormerName(*names[-1]), leaves_history)
+        entries[FORMER_PATHS] = Lww(now_us, with_former_path(version.attributes, left))
     if request.options.renamed_by:
         entries[RENAMED_BY] = Lww(now_us, list(request.options.renamed_by))
     if request.options.headers and version.has_data:
@@ -221,9 +239,17 @@ def copy_of(
     )
 
 
-def as_noncurrent(version: ObjectVersion, stamp: int, now_us: int) -> ObjectVersion:
+def _path_left(request: RenameRequest, name: FormerName, leaves_history: bool) -> FormerPath:
+    _, _, to_safety_copy = request.options.renamed_by or (None, "", False)
+    return FormerPath(
+        request.source, name.since_ms, name.until_ms, request.author, to_safety_copy, leaves_history
+    )
+
+
+def as_noncurrent(version: ObjectVersion, author: str, stamp: int, now_us: int) -> ObjectVersion:
     """Return a version that gets a successor now, although that successor has an earlier date."""
     attributes = version.attributes.set(NONCURRENT_SINCE, date_of(stamp, now_us) // 1000, stamp)
+    attributes = attributes.set(REPLACED_BY_RENAME, [now_us // 1000, author], stamp)
     return version._replace(attributes=attributes)
 
 
@@ -232,7 +258,7 @@ def with_later_changes(copy: ObjectVersion, version: ObjectVersion) -> ObjectVer
 
     Only a compare-and-set changes a lock. A new lock keeps the origin from being removed instead.
     """
-    skipped = (*_NOT_CARRIED, FILE_NAMES, RETENTION, LEGAL_HOLD, RELEASED)
+    skipped = (*_NOT_CARRIED, FILE_NAMES, FORMER_PATHS, RETENTION, LEGAL_HOLD, RELEASED)
     entries = version.attributes.entries
     changes: LwwMap[Any] = LwwMap({name: entries[name] for name in entries if name not in skipped})
     return copy._replace(attributes=copy.attributes.merge(changes))

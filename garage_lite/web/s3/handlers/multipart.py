@@ -9,8 +9,9 @@ from typing import Final
 from garage_lite.core.errors import BadDigest, NoSuchUpload
 from garage_lite.core.limits import LIST_KEYS_MAX, PART_NUMBER_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
+from garage_lite.core.model.authors import with_writer
 from garage_lite.core.model.object_lock.retention import with_initial_lock
-from garage_lite.core.model.objects import Checksum, ChecksumType, storage_class_of, with_writer
+from garage_lite.core.model.objects import Checksum, ChecksumType, storage_class_of
 from garage_lite.core.model.tags import initial_attributes
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker

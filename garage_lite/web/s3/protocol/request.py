@@ -14,6 +14,7 @@ from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import KeyTooLong
 from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
+from garage_lite.core.model import authors
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.objects.requests import Body
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -175,10 +176,10 @@ class S3Request:
 
     @property
     def writer(self) -> str | None:
-        """The access key to record in a new version, so that the owner can purge its writes."""
-        if self.bucket.versioning.value != Versioning.ENABLED or self.is_anonymous:
+        """The author to record in a new version, so that the owner can undo or purge it."""
+        if self.bucket.versioning.value != Versioning.ENABLED:
             return None
-        return self.verified.key.id
+        return authors.ANONYMOUS if self.is_anonymous else self.verified.key.id
 
     @property
     def object_headers(self) -> Mapping[str, str]:

@@ -12,6 +12,7 @@ import pytest
 
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import AccessDenied, InvalidArgument, NoSuchKey
+from garage_lite.core.model.authors import writer_of
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import (
     DAY_MS,
@@ -26,7 +27,7 @@ from garage_lite.core.model.notifications.rules import DOCUMENT as NOTIFICATION
 from garage_lite.core.model.notifications.rules import EventName, arn_of
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode, with_lock
 from garage_lite.core.model.object_lock.retention import lock_of
-from garage_lite.core.model.objects import IMPORTED, writer_of
+from garage_lite.core.model.objects import IMPORTED
 from garage_lite.core.model.tags import Tag
 from garage_lite.core.model.vault import IS_VAULT
 from garage_lite.core.store import copy
