@@ -59,6 +59,7 @@ RELEASED: Final = {
     "core.net.rpc.listener": "core.cluster.listener",
     "core.net.rpc.session": "core.cluster.rpc",
     "core.net.rpc.transport": "core.cluster.transport",
+    "core.store.change_records": "core.store.mass_changes",
     "core.store.keyring.service": "core.store.keyring",
     "core.store.objects.writer": "core.store.writing",
     "core.workers.block.backup_repair": "services.backup.healing services.backup.dispatcher",

@@ -99,6 +99,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.features import Feature
+from garage_lite.core.workers.alert_checks import AlertChecks
 from garage_lite.core.workers.format_upgrade import upgrading_format
 from garage_lite.core.workers.future_dates import FutureDateWorker
 from garage_lite.core.workers.high_water import HighWaterMarks
@@ -301,7 +302,8 @@ async def _start_services(
     storage = Storage(
         tables, blocks, clock, entropy, budget, key.node, boot, hashing, options, keyring=keyring
     )
-    storage.features, storage.mass_changes = features, MassChanges(tables, catalog, key.node)
+    storage.features = features
+    storage.mass_changes = MassChanges(tables, catalog, clock, key.node)
     stop.push_async_callback(storage.wait_for_cleanups)
     objects, uploads = Objects(storage), Uploads(storage, features)
     stop.push_async_callback(objects.close)
@@ -319,7 +321,7 @@ async def _start_services(
     )
     await _start_peering(stop, state, gossip, sync, workers)
     await stop.enter_async_context(in_background(membership.run()))
-    await _share_mass_changes(stop, storage.mass_changes)
+    await _watch_mass_changes(stop, objects)
     stop.callback(blocks.store.files.context.begin_stopping)
     return Node(
         config=config,
@@ -347,9 +349,12 @@ async def _start_services(
     )
 
 
-async def _share_mass_changes(stop: contextlib.AsyncExitStack, changes: MassChanges) -> None:
-    stop.push_async_callback(changes.share)
-    await stop.enter_async_context(in_background(changes.run()))
+async def _watch_mass_changes(stop: contextlib.AsyncExitStack, objects: Objects) -> None:
+    records = objects.storage.mass_changes.records
+    checks = AlertChecks(Listing(objects.storage.tables), objects)
+    stop.push_async_callback(records.share)
+    await stop.enter_async_context(in_background(records.run()))
+    await stop.enter_async_context(in_background(checks.run()))
 
 
 def _buckets(

@@ -1,10 +1,11 @@
 """A mass change is one alert in a real cluster."""
 
 import time
+from contextlib import closing
 
 from tests.cluster.processes import process_cluster
 from tests.support.waiting import until
-from tests.web.console.visitor import with_space
+from tests.web.console.visitor import boto_for, with_space
 
 
 def test_it_is_reported_once_and_answered_without_its_reporter(tmp_path, monkeypatch):
@@ -21,7 +22,11 @@ def test_it_is_reported_once_and_answered_without_its_reporter(tmp_path, monkeyp
         (zoe, bucket), keys = with_space(cluster.nodes[0], "zoe"), [*map(str, range(20))]
         for key in keys:
             zoe.ask("PUT", f"/api/objects/{bucket}/content", b"x", key=key)
-        zoe.ask("POST", f"/api/objects/{bucket}/delete", {"keys": keys})
+        key = zoe.ask("POST", "/v2/CreateKey", {"name": "laptop"})
+        with closing(boto_for(cluster.nodes[0], key)) as laptop:
+            laptop.delete_objects(
+                Bucket="zoe-private", Delete={"Objects": [{"Key": e} for e in keys]}
+            )
         until(lambda: all(map(events, cluster.nodes)), 90)
         assert [len(troubles(node)) for node in cluster.nodes] == [1, 1, 1]
         reporter, other, _ = sorted(cluster.nodes, key=lambda node: troubles(node)[0]["node"])

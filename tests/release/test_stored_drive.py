@@ -94,8 +94,7 @@ def test_the_alert_is_still_open_and_its_change_can_be_undone(node, manifest, s3
     node.cli("bucket", "restore", BUCKET, "--to", alert["before"], "--prefix", "Photos/", "--yes")
     assert files(s3, "Photos") == PHOTOS
 
-    member.ask("POST", "/api/mass-changes/answer", {"id": alert["id"]})
-    assert member.ask("GET", "/api/mass-changes") == []
+    until(lambda: member.ask("GET", "/api/mass-changes") == [])
     until(lambda: "mass_change" not in troubles(node))
 
 

@@ -1,19 +1,28 @@
-"""Changes files as a person does, on a node in this process."""
+"""Changes files as a device does, on a node in this process."""
 
 from types import SimpleNamespace
 
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.changes.bursts import Burst
 from garage_lite.core.model.lifecycle import bin_document
-from garage_lite.core.model.mass_changes import Burst
-from garage_lite.core.store.files.principal import Principal
+from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.service import Files
+from garage_lite.core.store.versions.scan import START
 from tests.support.objects import Bytes
 
 
-def files_of(node, bucket="home"):
+class Device(Principal):
+    """It has the administrator's rights, and its `id` is the author of its changes."""
+
+    @property
+    def author(self):
+        return self.id
+
+
+def files_of(node, bucket="home", by="laptop"):
     parts = {n: getattr(node, n) for n in ("catalog", "objects", "uploads", "copies", "listing")}
     store = SimpleNamespace(clock=node.platform.clock, **parts)
-    return Files(store, Principal.of_user("", None), node.catalog.resolve(bucket))
+    return Files(store, Device(Kind.ADMINISTRATOR, None, by), node.catalog.resolve(bucket))
 
 
 def names(folder, *numbers):
@@ -29,13 +38,24 @@ async def make_home(node, keys, *, versions=True):
     await write(node, keys)
 
 
-async def write(node, keys, more=b""):
+async def write(node, keys, more=b"", by="laptop"):
     for key in keys:
-        await files_of(node).write(key, Bytes(key + more), ())
+        await files_of(node, by=by).write(key, Bytes(key + more), ())
 
 
 async def delete(node, keys):
     await files_of(node).delete(keys)
+
+
+async def versions_of(node, key):
+    return (await files_of(node).versions(key, START)).entries
+
+
+async def restore(node, keys):
+    """Take files out of the bin."""
+    for key in keys:
+        _, hidden, *_ = await versions_of(node, key)
+        assert await files_of(node, by="/").restore_deleted(key, hidden.version_id)
 
 
 async def alerts(node):

@@ -14,10 +14,13 @@ those of the file service.
     share_links     tokens with which anyone can download or upload files
     link_usage      what upload links have received
     notifications   this node's durable queues of event notifications
-    mass_changes    the shared counts of deleted and replaced files
+    mass_changes    the alerts about deleted and replaced files, and how they end
+    change_records  the shared counts of such files
     copy            CopyObject and UploadPartCopy
     own_copy        read-only views of this node's own rows and blocks
     purge_plan      which writes a purge removes
+    restore_checks  whether a bucket's versions reach back to a time
+    undo_plan       what an Undo of one author's changes brings back
     restore_plan    what a restore to an earlier time does to each key
     catalog/        cache and transactions for the tables that every node stores
     files/          the file service, which acts for a principal

@@ -27,6 +27,7 @@ from garage_lite.core.model.access.conditions import LOCK_KEYS, REQUEST_KEYS
 from garage_lite.core.model.access.variables import USERNAME
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.changes.watching import UNWATCHED
 from garage_lite.core.model.notifications import rules as notifications
 from garage_lite.core.model.object_lock import configuration as lock
 from garage_lite.core.model.policy import PolicyDocument
@@ -285,6 +286,7 @@ NEEDS: Final[dict[str, Needs]] = {setting.name: setting.needs for setting in SET
     access.ACL_GENERATION: _always(Feature.ACL_GENERATIONS),
     CREATOR: _always(Feature.ACCOUNTS),
     lifecycle.EMPTIED: _always(Feature.ACCESS_CONTROL),
+    UNWATCHED: _always(Feature.ACCESS_CONTROL),
     IMPORT_RECORD: _always(Feature.ACCESS_CONTROL),
     vault.IS_VAULT: _always(Feature.OBJECT_LOCK),
     vault.FORMER_PERIODS: _always(Feature.OBJECT_LOCK),

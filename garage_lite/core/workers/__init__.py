@@ -8,9 +8,12 @@
     index_build      runs the build of a bucket's file index
     notifications    delivery of queued event notifications
     snapshots        periodic metadata snapshots
+    alert_checks     checks whether the files of a mass change are back
     bucket_jobs      the reports and limits that a restore and a purge share
     bucket_purge     removes what an access key wrote after a given time
-    bucket_restore   restores a bucket to an earlier time
+    bucket_restore   restores a bucket to an earlier time, or undoes one author's changes
+    restore_actions  carries out its plan for one key
+    restore_progress how far a restore has come, and what it tells the alerts
     format_upgrade   moves the store to the current data format once an update is final
     losses           notices losses, and does what follows from them
     high_water       records how far the metadata has come, to detect older metadata

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from urllib.parse import unquote as unescape
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.store.mass_changes import Hold
+from garage_lite.core.model.mass_changes import Hold
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 

@@ -1,8 +1,17 @@
 """The thresholds of a mass change, and which bursts belong to it."""
 
+from collections import Counter
+
 import pytest
 
-from garage_lite.core.model.mass_changes import Burst, Recent, fitted, mass_changes
+from garage_lite.core.crdt import Lww
+from garage_lite.core.model.authors import Period
+from garage_lite.core.model.changes.bursts import Burst
+from garage_lite.core.model.changes.copies import Copy, RecentCopies
+from garage_lite.core.model.changes.counting import Recent
+from garage_lite.core.model.changes.record import Decision, Record, fitted
+from garage_lite.core.model.mass_changes import alerts_of
+from garage_lite.core.model.settings import Setting
 
 HOUR_MS = 3_600_000
 
@@ -10,6 +19,10 @@ HOUR_MS = 3_600_000
 def burst(hour, count, folder="a/b/", by="key", files=100):
     at_ms = int(hour * HOUR_MS)
     return Burst("b", by, at_ms, at_ms, f"{at_ms:012}{by}", folder, count, 0, count, True, files)
+
+
+def mass_changes(bursts):
+    return [each.change for each in reversed(alerts_of(bursts))]
 
 
 def found(*bursts):
@@ -31,7 +44,6 @@ def test_a_slow_change_counts_from_its_first_file():
 def test_edits_and_other_people_do_not_widen_it():
     edits = burst(5, 6, "x/"), burst(8.9, 3, "y/", by="other"), burst(12, 2, "z/")
     assert found(*edits, burst(9, 15, "a/bc/"), burst(10, 300)) == [(9, 315, "a/")]
-    assert [each.distinct for each in mass_changes([*edits, burst(9, 39)])] == [6 + 39 + 2]
 
 
 def test_daily_edits_do_not_join_two_accidents():
@@ -47,6 +59,38 @@ def test_the_id_stays_while_it_grows():
 def test_a_long_change_is_stored_in_bounded_space():
     kept = fitted([burst(n / 4, 2) for n in range(100)] + [burst(900, 30)], 2000)
     assert len(kept) < 30 and found(*kept) == [(0, 200, "a/b/"), (900, 30, "a/b/")]
+
+
+def test_the_setting_keeps_the_fields_of_0_5_0():
+    row = ["b", "key", 5, 6, "id", "a/", 20, 1, 21, True, 50, "home", "laptop"]
+    record = Record.decode({"bursts": [row], "answered": ["other"]})
+    (change,) = mass_changes(record.unanswered())
+    assert (change.lost, change.is_confirmed, change.has_all_contents) == (21, False, False)
+    document = record.encode()
+    assert (document["bursts"][0][:13], document["answered"]) == (row, ["other"])
+
+
+def test_the_largest_record_fits_into_a_setting():
+    contents = tuple(range(2**31, 2**31 + 1000))
+    bursts = [
+        burst(n, 1000, by=f"{n:05}")._replace(bucket="b" * 64, contents=contents)
+        for n in range(200)
+    ]
+    own = {each.id: each for each in bursts}
+    others = Record({f"{n:017}x": bursts[0] for n in range(2000)})
+    decisions = tuple(Decision("b" * 64, Period("k" * 128, 2**41, 2**41 + n)) for n in range(500))
+    record = Record(own, set(), set(own), Counter(list(others.bursts)), decisions, decisions)
+    kept = record.trimmed(others, set())
+    assert len(Setting(Lww(1, kept.encode())).encode()) < 56 * 1024
+    assert kept.undone[-1] == decisions[-1] and all(e.contents for e in kept.bursts.values())
+
+
+def test_copies_are_remembered_for_a_day_in_bounded_space():
+    copies, copy = RecentCopies(), Copy(b"b", b"k" * 50, b"etag", 0)
+    for number in range(8000):
+        copies.add(number, copy)
+    assert [copies.take(number, 1) for number in (0, 3000, 3000)] == [None, copy, None]
+    assert copies.take(7999, 25 * HOUR_MS) is None
 
 
 def test_few_names_are_remembered():

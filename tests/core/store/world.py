@@ -132,7 +132,7 @@ class World:
             keyring=await lone_keyring(self.directory, replica, self.tables, self.clock, node),
         )
         catalog = await CatalogCache.load(self.tables)
-        self.storage.mass_changes = MassChanges(self.tables, catalog, node)
+        self.storage.mass_changes = MassChanges(self.tables, catalog, self.storage.clock, node)
         self.objects = Objects(self.storage)
         self.uploads = Uploads(self.storage)
         self.copies = Copies(self.storage, self.objects, self.uploads)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from garage_lite.core.store.mass_changes import Hold
+from garage_lite.core.model.mass_changes import Hold
 from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST
 from garage_lite.services.backup.repository.root import Generation, Owner, Root, Summary

@@ -175,7 +175,7 @@ async def lone_node(tmp_path: Path) -> AsyncIterator[Lone]:
     budget = MemoryBudget(16 * MIB)
     storage = Storage(tables, blocks, disk.clock, entropy, budget, HERE, b"b" * 16, keyring=keyring)
     catalog, objects = await CatalogCache.load(tables), Objects(storage)
-    storage.mass_changes = MassChanges(tables, catalog, HERE)
+    storage.mass_changes = MassChanges(tables, catalog, disk.clock, HERE)
     layout = ClusterLayout(
         disk.replica, disk.clock, HERE, Parameters(1), Consistency.CONSISTENT, elect=None
     )

@@ -300,6 +300,7 @@ async def _buckets(answers: Answers, lone: Lone) -> None:
     await answers.do("AllowBucketKeyPrefix", who | {"prefix": "a/"})
     assert (await answers.do("GetKeyInfo", {"id": key}))["presets"]
     await answers.do("RemoveBucketKeyPreset", who)
+    await answers.do("SetBucketKeyWatched", who | {"watched": False})
     vault = await answers.do("CreateVault", {"globalAlias": "vault"})
     await answers.do("SetBucketMaxRetention", {"bucketId": vault["bucket"]["id"], "days": 90})
     unlocked = {"bucketId": vault["bucket"]["id"], "removeDefaultRetention": True}

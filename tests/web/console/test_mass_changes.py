@@ -12,6 +12,7 @@ import pytest
 from tests.e2e.browser import PASSWORD
 from tests.support.process import NodeProcess
 from tests.support.requirements import require_programs
+from tests.support.waiting import until
 from tests.web.console.dav.client import Dav, Space
 from tests.web.console.visitor import PASSWORD as OWN_PASSWORD
 from tests.web.console.visitor import Visitor, boto_for, with_space
@@ -144,9 +145,8 @@ def test_an_s3_device(home):
 
 def test_only_an_owner_sees_and_answers_it(node, member):
     home, (other, _), admin = Home(node, member, True), with_space(node, "bob"), Visitor(node)
-    member.ask("POST", f"/api/objects/{home.id}/delete", {"keys": PATHS})
+    home.play("DELETE @")
     (alert,) = home.alerts()
-    assert (alert["accessKeyId"], alert["device"]) == (None, None)
     admin.log_in("admin", PASSWORD)
     assert alert in admin.ask("GET", "/api/mass-changes")
     assert other.ask("GET", "/api/mass-changes") == []
@@ -168,6 +168,121 @@ def test_a_restore_raises_none_but_the_next_accident_does(node, member):
     assert len(home.s3("list_object_versions")["Versions"]) == 3 * FILES and not home.alerts()
     home.play("DELETE Trip", [""])
     assert home.counts() == [("Trip/", FILES, 0)]
+
+
+@pytest.fixture(scope="module")
+def admin(node, member):
+    found = Visitor(node)
+    found.log_in("admin", PASSWORD)
+    return found
+
+
+def alerts_for(user, bucket):
+    return [each for each in user.ask("GET", "/api/mass-changes") if each["bucketId"] == bucket]
+
+
+def troubles_in(node, name):
+    troubles = node.asked("ListClusterTroubles")["troubles"]
+    return [each for each in troubles if each["detail"].get("folder") == f"{name}/Trip/"]
+
+
+def fill_and_delete(user, bucket):
+    for path in PATHS:
+        user.ask("PUT", f"/api/objects/{bucket}/content", os.urandom(9), key=path)
+    user.ask("POST", f"/api/objects/{bucket}/delete", {"keys": PATHS})
+
+
+def test_who_is_told_of_a_deletion_in_the_console(node, admin):
+    eve, space = with_space(node, "eve")
+    family = node.asked("CreateBucket", {"globalAlias": "family", "withBin": True})["id"]
+    for user, bucket in (eve, space), (admin, family):
+        fill_and_delete(user, bucket)
+        assert alerts_for(eve, bucket) == alerts_for(admin, bucket) == []
+
+    fill_and_delete(admin, space)
+    (alert,) = alerts_for(eve, space)
+    assert (alert["by"], alert["person"], alert["canUnwatch"]) == ("/", "admin", False)
+    assert alerts_for(admin, space) == troubles_in(node, "eve-private") == []
+
+    node.asked("AllowBucketAccount", {"name": "eve", "bucketId": family, "access": "owner"})
+    fill_and_delete(eve, family)
+    (alert,) = alerts_for(admin, family)
+    assert alert["person"] == "eve" and not alerts_for(eve, family)
+    assert troubles_in(node, "family")
+    assert eve.call("POST", "/api/mass-changes/answer", {"id": alert["id"]}).status == 403
+    stop = {"id": alert["id"], "stopWatching": True}
+    assert admin.call("POST", "/api/mass-changes/answer", stop).status == 400
+
+    node.asked("UpdateAccount", {"name": "eve", "disabled": True})
+    assert alerts_for(admin, space)  # Nobody else could answer it.
+
+
+@pytest.mark.parametrize("way", ["/api/mass-changes/answer", "/v2/AnswerMassChange"])
+def test_any_key_is_watched_in_a_bucket_with_a_bin_until_it_is_exempt(node, admin, way):
+    def prune():
+        for path in PATHS:
+            space.s3("put_object", Key=path, Body=os.urandom(9))
+            space.s3("delete_object", Key=path)
+        return alerts_for(admin, space.id)
+
+    def states():
+        found = admin.ask("GET", "/api/mass-changes/watching", accessKeyId=alert["by"])
+        return [(each["bucketId"], each["watched"]) for each in found["buckets"]]
+
+    with closing(Space(node)) as space:
+        (alert,) = prune()
+        assert alert["canUnwatch"] and states() == [(space.id, True)]
+        admin.ask("POST", way, {"id": alert["id"], "stopWatching": True})
+        assert not prune() and states() == [(space.id, False)]
+        again = {"accessKeyId": alert["by"], "bucketId": space.id, "watched": True}
+        admin.ask("POST", "/api/mass-changes/watching", again)
+        node.asked("SetBucketVersioning", {"bucketId": space.id, "enabled": False})
+        assert [each["hasVersions"] for each in prune()] == [False]
+
+
+def test_only_an_owner_exempts_a_key_and_only_an_own_one(node, member):
+    def exempt(key):
+        body = {"accessKeyId": key["accessKeyId"], "bucketId": home.id, "watched": False}
+        return member.call("POST", "/api/mass-changes/watching", body).status
+
+    home, other = Home(node, member, True), node.asked("CreateKey", {"name": "other"})
+    assert (exempt(other), exempt(member.key)) == (403, 200)
+    shown = member.call("GET", "/api/mass-changes/watching", accessKeyId=other["accessKeyId"])
+    assert shown.status == 403
+    home.play("PUT Trip/0.jpg; DELETE Trip", [""])
+    assert not home.alerts()
+    node.asked("AllowBucketAccount", {"name": "ana", "bucketId": home.id, "access": "write"})
+    assert exempt(member.key) == 403
+
+
+def test_only_a_new_key_of_a_vault_is_exempt(node, admin):
+    own = node.asked("CreateKey", {"name": "own"})["accessKeyId"]
+    for key_id, is_watched in (None, False), (own, True):
+        key = node.asked("CreateVault", {"globalAlias": "vault", "accessKeyId": key_id})["key"]
+        found = admin.ask("GET", "/api/mass-changes/watching", accessKeyId=key["accessKeyId"])
+        assert [each["watched"] for each in found["buckets"]] == [is_watched]
+
+
+@pytest.mark.parametrize("way", ["markers", "copies", "going back", "drive"])
+def test_it_ends_when_the_files_are_back(node, member, way):
+    home = Home(node, member, True)
+    originals = home.s3("list_object_versions")["Versions"]
+    home.play("DELETE @" if way == "markers" else "PUT @")
+    (alert,) = home.alerts()
+    if way == "going back":
+        node.cli("bucket", "restore", home.name, "--to", alert["before"], "--yes")
+    for each in home.s3("list_object_versions").get("DeleteMarkers", originals):
+        version = {"Key": each["Key"], "VersionId": each["VersionId"]}
+        if way == "markers":
+            home.s3("delete_object", **version)
+        elif way == "copies":
+            home.s3("copy_object", Key=each["Key"], CopySource={"Bucket": home.name, **version})
+        elif way == "drive":
+            home.dav.ok(
+                "PUT", each["Key"] + ".tmp", home.s3("get_object", **version)["Body"].read()
+            )
+            home.play("MOVE @.tmp @", [each["Key"]])
+    until(lambda: not home.alerts(), 5)
 
 
 @pytest.fixture

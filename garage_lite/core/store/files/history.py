@@ -78,6 +78,7 @@ class History(Transfers):
         """Add a copy of a version as the current one."""
         source = await self._restorable(key, version_id)
         await copy_to_current(self.store.objects, self.store.copies, self.bucket, key, source)
+        self._note_restored(key)
 
     async def restore_deleted(self, key: bytes, version_id: str) -> bool:
         """Bring a deleted file back, whose last version is the given one.
@@ -86,6 +87,7 @@ class History(Transfers):
         """
         store, source = self.store, await self._restorable(key, version_id)
         if await undelete(store.listing, store.objects, self.bucket, key):
+            self._note_restored(key)
             return True
         current = await self._stored(key)
         if current is None:
@@ -128,7 +130,13 @@ class History(Transfers):
         for each, result in zip(wanted, results, strict=True):
             if isinstance(result, CallerError):
                 errors[each.key] = result
+        for deleted in found:
+            if deleted.version.key not in errors:
+                self._note_restored(deleted.version.key)
         return errors
+
+    def _note_restored(self, key: bytes) -> None:
+        self.store.objects.storage.mass_changes.note_restored(self.bucket.id.hex(), key)
 
     async def _restorable(self, key: bytes, version_id: str) -> ObjectVersion:
         """Return a version that the principal may copy onto its own key."""
@@ -149,4 +157,6 @@ class History(Transfers):
             with suppress(NoSuchKey):
                 if (await objects.head(self.bucket.id, key, version_id)).mtime_ms != mtime_ms:
                     raise NoSuchVersion
-        await objects.delete(self.bucket, key, version_id)
+        removed = await objects.delete(self.bucket, key, version_id)
+        if removed.delete_marker:
+            self._note_restored(key)

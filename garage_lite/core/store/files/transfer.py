@@ -226,14 +226,10 @@ class Transfers(Scope):
             (old,) = await watched.current(replaced) if replace else [None]
             with self.store.objects.storage.quotas.renaming(self.bucket):
                 renamed = await rename(self.store.objects.storage, request, self._batches)
-        if (
-            old
-            and renamed.version.has_data
-            and (options.is_old or old.etag != renamed.version.etag)
-        ):
+        if renamed.version.has_data and not options.is_old:
+            watched.renamed(new_key, old, renamed.version)
+        elif renamed.version.has_data and old:
             watched.lost(replaced, old)
-        if renamed.version.has_data:
-            watched.stored(new_key, renamed.version)
         if not renamed.is_complete:
             raise NotTransferred(Reason.KEPT)
         return renamed.version.size if renamed.version.has_data else None

@@ -28,9 +28,9 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
 from garage_lite.core.health.backups import LEFT_OUT_MAX, GoodBackup
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
+from garage_lite.core.model.mass_changes import Hold
 from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
-from garage_lite.core.store.mass_changes import Hold
 from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.check.verdicts import NAMED_MAX

@@ -29,7 +29,7 @@ from typing import Any, Final, NamedTuple
 from blake3 import blake3
 
 from garage_lite.core.limits import KIB, MIB
-from garage_lite.core.store.mass_changes import Hold
+from garage_lite.core.model.mass_changes import Hold
 from garage_lite.services.backup.repository.backend import ROOT as ROOT
 from garage_lite.services.backup.repository.backend import ROOT_COPY as ROOT_COPY
 from garage_lite.services.backup.repository.backend import BackupFailed

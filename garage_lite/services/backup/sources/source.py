@@ -54,11 +54,13 @@ from garage_lite.core.limits import (
     ROWS_RESPONSE_BYTES_MAX,
 )
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.changes.record import PREFIX
+from garage_lite.core.model.mass_changes import Hold
 from garage_lite.core.model.rowkeys import Table, after_prefix, bucket_of, catalog_row
 from garage_lite.core.model.settings import Setting
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
-from garage_lite.core.store.mass_changes import PREFIX, Hold, open_changes
+from garage_lite.core.store.mass_changes import open_changes
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.coded import with_code

@@ -64,6 +64,8 @@ class ConditionDetail(TypedDict, total=False):
     """ID of that bucket"""
     folder: str
     """Bucket and folder of a mass change"""
+    back: NotRequired[int]
+    """1 if its files are back, and only earlier changes of the same device are undecided"""
     device: str
     """Name of the device or person that made it"""
     time: str
@@ -123,6 +125,19 @@ class AnswerMassChangeRequest(TypedDict):
 
     id: str
     """The `subject` of the problem"""
+    stopWatching: NotRequired[bool | None]
+    """Also stop watching its access key in its bucket. SetBucketKeyWatched reverses that."""
+
+
+class SetBucketKeyWatchedRequest(TypedDict):
+    """Garage Lite: whether a key's changes to a bucket can raise an alert."""
+
+    bucketId: str
+    """Bucket ID"""
+    accessKeyId: str
+    """Access key ID"""
+    watched: bool
+    """With false, the key is exempt. With true, the usual rules apply again."""
 
 
 class ClusterEvent(TypedDict):

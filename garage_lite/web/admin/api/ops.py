@@ -533,6 +533,8 @@ AcknowledgeUndervoltage: NodeOperation[None, health.LocalAcknowledgeUndervoltage
 """Garage Lite: dismiss the warning about low voltage until the voltage drops again"""
 AnswerMassChange: Operation[health.AnswerMassChangeRequest, None]
 """Garage Lite: end the alert about many deleted or replaced files"""
+SetBucketKeyWatched: Operation[health.SetBucketKeyWatchedRequest, None]
+"""Garage Lite: exempt a key from the alert about deleted or replaced files, or end that"""
 ListClusterEvents: Operation[health.ProblemParameters, health.ListClusterEventsResponse]
 """Garage Lite: list past problems, newest first"""
 ListClusterTroubles: Operation[health.ProblemParameters, health.ListClusterTroublesResponse]

@@ -50,6 +50,7 @@ from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import existing_key, key_json
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
+from garage_lite.web.admin.handlers.mass_changes import set_watched
 from garage_lite.web.admin.handlers.object_lock import parse_mode
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
@@ -159,6 +160,8 @@ async def create_vault(
         await _update(context, bucket_id, grant, lambda old: old.key_id == grant.key_id, days)
     with steps.after("set the lifecycle rule and the policy"):
         await _revoke_permissions(context, bucket_id, key)
+        if is_new:  # Backup programs prune.
+            await set_watched(context, bucket_id, key.id, is_watched=False)
     return {
         "bucket": await bucket_json(context, bucket_id),
         "key": await key_json(context, key, show_secret=is_new),

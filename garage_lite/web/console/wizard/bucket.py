@@ -153,6 +153,14 @@ async def _make(ctx: RequestContext, name: str, purpose: str, *, vault: bool) ->
             {"bucketId": bucket["id"], "accessKeyId": key_id, "permissions": permissions}
         ),
     )
+    if purpose == "backups" and admin.features.may_store(Feature.ACCESS_CONTROL):
+        # Backup programs prune. The buckets of the other applications have no bin.
+        await perform(
+            admin,
+            ops.SetBucketKeyWatched(
+                {"bucketId": bucket["id"], "accessKeyId": key_id, "watched": False}
+            ),
+        )
     return key_id
 
 

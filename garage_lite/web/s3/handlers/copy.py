@@ -119,8 +119,8 @@ async def upload_part_copy(context: S3Context, request: S3Request) -> HttpRespon
 
     async def copied() -> bytes:
         part = await context.copies.copy_part(copy, source)
-        if person := watched(context, request):
-            person.copied(source)
+        if store := watched(context, request):
+            store.copied(copy.source.bucket, source, request.key)
         return document(
             "CopyPartResult",
             f"<LastModified>{iso_date(part.mtime_ms)}</LastModified>"

@@ -7,6 +7,8 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, CallerError, InvalidArgument, KeyTooLong
 from garage_lite.core.limits import DELETE_KEYS_MAX, XML_BYTES_MAX
 from garage_lite.core.model.access.settings import with_acl
+from garage_lite.core.model.authors import ANONYMOUS
+from garage_lite.core.model.changes.watching import is_watched_by_default
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.model.object_lock.retention import with_initial_lock
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
@@ -61,10 +63,10 @@ def require_whole_object(request: S3Request) -> None:
 
 
 def watched(context: S3Context, request: S3Request) -> Watched | None:
-    """Return the store for a person's key or bucket, or None for an application's request."""
+    """Return the store that reports to the alerts, or None if they ignore this request."""
     key, bucket = request.verified.key, request.bucket
-    if key.account or (key.policy.value and key.is_device) or bucket.id in context.catalog.granted:
-        return Watched(context, bucket, key.id or "anonymous")
+    if is_watched_by_default(key, bucket, has_members=bucket.id in context.catalog.granted):
+        return Watched(context, bucket, key.id or ANONYMOUS)
     return None
 
 
