@@ -58,6 +58,7 @@ from garage_lite.system import anonymous_bytes, environment
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.web.admin.handlers import network
 from garage_lite.web.admin.handlers.accounts import CONSOLE_URL
+from garage_lite.web.admin.handlers.bucket_restore import continue_bucket_restores
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
 from garage_lite.web.admin.handlers.former_nodes import share_settled_nodes
 from garage_lite.web.admin.handlers.health_probes import with_node_names
@@ -169,6 +170,7 @@ async def open_listeners(
         for service in (folder_jobs, imports, dynamic_dns, auto_update):
             await stop.enter_async_context(service)
         await continue_restores(admin)
+        await continue_bucket_restores(admin)
         _start_port_mapping(stop, admin)
         await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
         yield

@@ -54,7 +54,9 @@ COMMANDS: Final = (
         Option(("--to",), _TIME_EXAMPLES, "TIME", required=True),
         value_option("--prefix", "PREFIX", "Restore only keys with this prefix"),
         flag("--keep-new", "Keep the files that were added since"),
-        flag("--originals", "Give files the names and dates that they had, even beyond a quota"),
+        flag("--originals", "Give files the paths and dates that they had, within twice a quota"),
+        value_option("--by", "KEY_ID", "Undo only what this access key deleted or overwrote"),
+        flag("--include-suspect", "With --by, also restore content that may be damaged"),
         flag("--yes", "Restore; without this, only show a preview"),
         shows=True,
         examples=(

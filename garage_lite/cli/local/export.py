@@ -291,7 +291,7 @@ async def _open_backup(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
 ) -> ExportSource:
     from garage_lite.cli.local.backup_location import location_of, time_ms, waiting
-    from garage_lite.core.store.restore_plan import RestorePoint
+    from garage_lite.core.store.restore_checks import RestorePoint
     from garage_lite.services.backup.files.export_source import backup_source
     from garage_lite.services.backup.files.past import generations_around, past_source
     from garage_lite.services.backup.generations import choose, format_utc
@@ -325,6 +325,7 @@ async def _open_backup(
         RestorePoint(b"", at_ms, originals=True),
     )
     source = await stack.enter_async_context(past_source(read, around, point))
+    await source.load_data()
     source.bucket.warnings += source.doubts.values()
     return source
 

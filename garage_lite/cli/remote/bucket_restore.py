@@ -53,6 +53,12 @@ async def restore(context: Context, api: Api) -> None:
     flags = [each for each in ("--keep-new", "--originals") if values[each[2:].replace("-", "_")]]
     if flags:  # An older node refuses the fields.
         request |= {"keepNew": values["keep_new"], "originals": values["originals"]}
+    if values["by"] is not None:
+        author, includes_suspect = values["by"].strip(), values["include_suspect"]
+        request |= {"by": author, "keepNew": True, "includeSuspect": includes_suspect}
+        flags += ["--by", author, *(["--include-suspect"] if includes_suspect else [])]
+    elif values["include_suspect"]:
+        raise CommandFailed("--include-suspect needs --by.")
     try:
         job = await api.call(ops.RestoreBucket(request), named=False)
     except CommandFailed as error:
@@ -66,7 +72,7 @@ async def restore(context: Context, api: Api) -> None:
         words = ["bucket", "restore", values["bucket"], "--to", job["to"], *flags]
         words += [f"--prefix={job['prefix']}"] if job["prefix"] else []
         print(f"\nNothing was changed. To restore, run:\n  {_command(*words, '--yes')}")
-    elif not values["originals"]:
+    elif not (values["originals"] or values["by"]):
         earlier = format_time(job["startedAt"])
         print(f"\nNo version was removed. To undo this, restore to a time just before {earlier}.")
 
@@ -100,7 +106,17 @@ async def _follow(api: Api, name: str, job: BucketRestore) -> BucketRestore:
     print(f"==== {'PREVIEW' if job['preview'] else 'RESTORE'} ====")
     rows: list[Row] = [("Bucket:", name)]
     rows += [("Prefix:", job["prefix"])] if job["prefix"] else []
-    print_table([*rows, ("State at:", f"{format_time(job['to'])} ({format_time_utc(job['to'])})")])
+    author = job.get("by")
+    rows += [("Changes by:", author)] if author else []
+    print_table(
+        [
+            *rows,
+            (
+                "Since:" if author else "State at:",
+                f"{format_time(job['to'])} ({format_time_utc(job['to'])})",
+            ),
+        ]
+    )
 
     def progress(job: BucketRestore) -> str:
         changes = job["restored"]["objects"] + job["deleted"]["objects"]
@@ -234,7 +250,21 @@ def _print_report(job: BucketRestore) -> None:
     if job["preview"]:
         titles = ("To restore", "To mark as deleted", "Cannot be restored")
     tallies = list(zip(titles, (job["restored"], job["deleted"]), strict=False))
+    details = (
+        ("With a numbered name", job.get("beside")),
+        ("Changed by an unrecorded author", job.get("unattributed")),
+        ("Left out, had another path", job.get("elsewhere")),
+        ("Left out, may be damaged", job.get("suspect")),
+        ("Left out, no version exists", job.get("gone")),
+    )
+    tallies += [(title, tally) for title, tally in details if tally and tally["objects"]]
     print_tallies(job, tallies, [("Unchanged:", str(job["unchanged"]))], titles[2])
+    days: list[Row] = [
+        (day["date"], str(day["deleted"]), str(day["replaced"]), day["since"])
+        for day in job.get("days", ())
+    ]
+    if days:
+        print_section("CHANGES BY DAY (UTC)", ("Day", "Deleted", "Overwritten", "--to"), days)
 
 
 def print_tallies(

@@ -206,13 +206,19 @@ def has_quotas(bucket: Bucket) -> bool:
     return limits is not None and (limits[0] is not None or limits[1] is not None)
 
 
-def check_growth(bucket: Bucket, usage: Usage, growth: Growth, others: Growth = Growth()) -> None:  # noqa: B008
+def check_growth(
+    bucket: Bucket,
+    usage: Usage,
+    growth: Growth,
+    others: Growth = Growth(),  # noqa: B008
+    factor: int = 1,
+) -> None:
     """Raise QuotaExceeded if a write does not fit beside the `others` that are in progress.
 
     Only an increase is rejected, so that a bucket above a lowered quota can still be shrunk by
-    overwriting.
+    overwriting. `factor` multiplies both quotas.
     """
-    size_max, objects_max = bucket.quotas.value or (None, None)
+    size_max, objects_max = (each and each * factor for each in bucket.quotas.value or (None, None))
     if size_max is not None and (in_use := _size_excess(size_max, usage, growth, others)):
         raise _exceeded(
             f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}.",

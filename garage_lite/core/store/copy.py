@@ -32,7 +32,6 @@ from garage_lite.core.model.authors import with_writer
 from garage_lite.core.model.block_lists import ENCRYPTION_OVERHEAD, PAGE_BLOCKS, BlockEntry
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.notifications.rules import EventName
-from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.object_lock.retention import NO_LOCK, VersionLock, with_initial_lock
 from garage_lite.core.model.objects import (
     REDIRECT_LOCATION_HEADER,
@@ -129,8 +128,10 @@ class CopyRequest:
     """Lifts S3's limit on the size of the source."""
     is_restore: bool = False
     """Whether the owner makes an earlier version current, with that version's encryption."""
-    ignores_quota: bool = False
-    """Whether a copy that shares its source's blocks may exceed a quota."""
+    quota_factor: int = 1
+    """A copy that shares its source's content may fill each quota this many times."""
+    attributes: LwwMap[Any] = LwwMap()
+    """Further attributes of the copy."""
     writer: str | None = None
     """See `with_writer`."""
     with_thumbnail: bool = False
@@ -227,12 +228,12 @@ class Copies:
                 return await self._copy_by_rewriting(request, source, headers, algorithm, above)
         meta = ObjectMeta(headers, kept, encryption)
         is_inline = source.kind is VersionKind.INLINE
-        is_exempt = request.ignores_quota or (request.is_restore and may_hold_locks(request.bucket))
         async with (
             self._reporting_loss(request.source, source),
             self._storage.quotas.reserving(
-                None if is_exempt else request.bucket,
+                request.bucket,
                 partial(self._growth, request, source, meta),
+                factor=request.quota_factor,
             ),
         ):
             version = await (self._copy_inline if is_inline else self._share_blocks)(
@@ -475,7 +476,7 @@ def _headers(request: CopyRequest, source: ObjectVersion) -> tuple[tuple[str, st
 
 def _attributes(request: CopyRequest, source: ObjectVersion) -> LwwMap[Any]:
     tags = from_attributes(source.attributes) if request.tags is None else request.tags
-    attributes = with_writer(initial_attributes(tags), request.writer)
+    attributes = with_writer(initial_attributes(tags).merge(request.attributes), request.writer)
     return with_acl(with_initial_lock(attributes, request.lock), request.bucket, request.acl)
 
 

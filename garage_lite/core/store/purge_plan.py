@@ -7,7 +7,7 @@ from typing import NamedTuple
 from garage_lite.core.errors import InvalidArgument, NotAllowedHere
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.records import stored
-from garage_lite.core.store.restore_plan import CLOCK_TOLERANCE_MS
+from garage_lite.core.store.restore_checks import CLOCK_TOLERANCE_MS
 
 
 @stored(as_array=False)

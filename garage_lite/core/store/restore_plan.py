@@ -1,194 +1,364 @@
-"""Decides what a restore of a bucket to an earlier time does to each key. Pure.
+"""Decides which versions a restore brings back, and under which names. Pure.
 
-The state of a key at a time is its newest version that was last modified at or before that time.
-Only versions that still exist are known, so a removed version is as if it had never been written.
+Going back to a time follows these rules. `undo_plan.py` has those of an Undo.
 
-A restore undoes no rename. If a later rename has joined the versions of several files, the file
-that had the key's name at the time decides. If none had it, the one that kept its name longest
-does, since the others were renamed onto it.
+1. Every version that was current at that time, and no longer is, comes back under the path that it
+   had then. A file that was only renamed or moved stays where it is (`_GoingBackKey`).
+2. If that path is unknown or outside the chosen folder, the version comes back under its present
+   key only where that shows it to nobody new. Otherwise it is counted (`wanted_at`).
+3. It replaces only a later version of the same file, which stays as an old version. Beside any
+   other content, it gets a numbered name (`placement`).
+4. A newer file goes to the bin only if the owner has chosen not to keep those (`is_added`).
 
-A restore of the `originals` also brings back a file that was renamed and overwritten, as by
-ransomware, under the name that it had (see `original_key`).
+A restore without `originals` undoes no rename, and gives each key one version (`_one_per_key`).
+No restore removes content.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from enum import Enum
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum
+from posixpath import splitext
 from typing import Final, NamedTuple
 
-from garage_lite.core.errors import InvalidArgument, NotAllowedHere
-from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import Block, acl_of, blocks
-from garage_lite.core.model.authors import writer_of
-from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.file_dates import with_file_date
-from garage_lite.core.model.former_names import FormerName, digest_of, key_at, name_at
-from garage_lite.core.model.lifecycle import DAY_MS, EMPTIED, shortest_period
-from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DOCUMENT
-from garage_lite.core.model.objects import MOVED, RENAMED_BY, RENAMED_FROM, ObjectVersion
+from garage_lite.core.model.former_names import (
+    FormerPath,
+    digest_of,
+    path_at,
+    renamed_ms,
+)
+from garage_lite.core.model.objects import MOVED, ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
-from garage_lite.core.model.rowkeys import timestamp_from_text
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.text.plurals import format_count
-
-RESTORED_FROM: Final = "restored-from"
-"""An attribute of a restored version whose ETag differs from its source's: the source's
-timestamp."""
-ORIGINAL_SINCE: Final = "original-since"
-"""An attribute of a version that was restored from another key: the date of its source."""
-CLOCK_TOLERANCE_MS: Final = 60_000
-"""The clocks of healthy nodes differ by less."""
-
-
-class RestorePoint(NamedTuple):
-    """The keys to restore, and the time to restore them to."""
-
-    prefix: bytes
-    to_ms: int
-    keeps_new: bool = False
-    """Whether the files that were added since stay."""
-    originals: bool = False
-    """Whether files get back the names and dates that they had."""
-
-
-class KeyHistory(NamedTuple):
-    current: VersionEntry
-    then: VersionEntry | None
-    """The version that was current at the time, or None if the key had none."""
-    is_newest_data: bool = False
-    """Whether only delete markers lie above `then`."""
-    has_left: bool = False
-    """Whether the version of that time has been renamed without its history, so that `then` is
-    an older one."""
-
-
-class RestoreAction(Enum):
-    KEEP = "keep"
-    COPY = "copy"
-    """Copy the earlier version, unless the current one `is_equivalent` to it."""
-    DELETE = "delete"
-    """Add a delete marker."""
-
-
-class RestoreWarning(NamedTuple):
-    code: str
-    message: str
-
-
-CLOCK_WARNING: Final = RestoreWarning(
-    "clock",
-    "Some current versions are dated before that time by a clock that was behind, so they may have"
-    " been written after it. They stay. Check their dates, and choose an earlier time if needed.",
+from garage_lite.core.store.restore_checks import RestorePoint
+from garage_lite.core.store.versions.timeline import (
+    ORIGINAL_SINCE,
+    RESTORED_FROM,
+    Change,
+    EndReader,
+    identity_of,
+    origin_of,
 )
 
-
-def may_be_later(entry: VersionEntry, than_ms: int, now_ms: int) -> bool:
-    """Return whether a client's current version is dated up to that time by a clock that was
-    behind. Its timestamp shows that, because a timestamp never goes back."""
-    if not entry.is_latest or entry.mtime_ms > than_ms or writer_of(entry.attributes) is None:
-        return False
-    if RENAMED_FROM in entry.attributes.entries:
-        return False  # Its timestamp is that of its place under the new name.
-    stamp = timestamp_from_text(entry.version_id)
-    if stamp is None or too_far_ahead(stamp.clock, 1000 * now_ms):
-        return False  # After a clock was ahead, timestamps say nothing about dates.
-    return stamp.clock // 1000 > entry.mtime_ms + CLOCK_TOLERANCE_MS
+WANTED_MAX: Final = 1000
+"""Renames can put any number of files under one key. Those beyond this number are only counted."""
+_NUMBER_MAX: Final = 100
 
 
-class HistoryReader:
-    """Reduces a listing of versions to one `KeyHistory` for each key, in constant memory."""
+class Wanted(NamedTuple):
+    """A version that is to come back."""
 
-    def __init__(self, to_ms: int) -> None:
-        self._to_ms = to_ms
-        self._key: bytes | None = None
-        self._pending: VersionEntry | None = None
-        self._renamed: VersionEntry | None = None
-        """The state at the time of the best file so far that had another name then."""
-        self._until_ms = 0
-        """When that file gave up its name."""
-        self._last_name: str | None = None
-        self._newest_data: VersionEntry | None = None
-        self._moved_ms = 0
-        """The date of the version that the key had at the time, if that has been moved since."""
+    version: VersionEntry
+    path: bytes
+    lost_ms: int | None
+    """When it was deleted or replaced, if it was."""
+    former: FormerPath | None = None
+    """Where it was, if it has been renamed since."""
+    is_new_there: bool = False
+    """Whether it may never have been current under `path`, so that its readers must be checked."""
+    only_if_overwritten: bool = False
+    """Whether it was only renamed to a safety copy. That is an overwrite once `path` has other
+    content, and otherwise an ordinary rename."""
+    is_suspect: bool = False
+    """Whether it may be damaged, so that it is only counted."""
+    is_unattributed: bool = False
+    """Whether an Undo has chosen it by its folder, because the author of its loss is unknown."""
+
+
+class Missed(StrEnum):
+    """Why a file does not come back. Each has a tally in the report."""
+
+    ELSEWHERE = "elsewhere"
+    """It had a path that this restore does not cover."""
+    GONE = "gone"
+    """It was deleted, and none of its versions is left."""
+    SUSPECT = "suspect"
+
+
+@dataclass(slots=True)
+class KeyPlan:
+    """What to do about the versions of one key."""
+
+    current: VersionEntry
+    """The newest version or delete marker."""
+    wanted: list[Wanted] = field(default_factory=list)
+    """Of several with one path, the first gets it."""
+    missed: list[tuple[Missed, VersionEntry]] = field(default_factory=list)
+    excess: int = 0
+    """The versions for which those lists had no room."""
+    is_added: bool = False
+    """Whether the current version is a newer file that goes to the bin."""
+    in_bin: VersionEntry | None = None
+    """The version that removing the key's delete markers would make current."""
+
+    def want(self, wanted: Wanted) -> None:
+        if len(self.wanted) < WANTED_MAX:
+            self.wanted.append(wanted)
+        else:
+            self.excess += 1
+
+    def miss(self, reason: Missed, version: VersionEntry) -> None:
+        if len(self.missed) < WANTED_MAX:
+            self.missed.append((reason, version))
+        else:
+            self.excess += 1
 
     @property
-    def is_within_key(self) -> bool:
-        """Whether the older versions of the last key are still needed."""
-        return self._pending is not None
+    def has_earlier_state(self) -> bool:
+        """Whether an earlier version belongs under this key, or has no other place. The current
+        one is then no added file, even if the earlier one fails to come back."""
+        is_replaced = any(each.path == self.current.key for each in self.wanted)
+        return bool(is_replaced or self.missed or self.excess)
 
-    def feed(self, entries: Iterable[VersionEntry], *, is_last: bool) -> list[KeyHistory]:
-        """Consume the next page, and return the keys that it decides."""
-        decided = []
+
+class KeyPlanner(ABC):
+    """Makes the plan of one key from its versions and delete markers, in bounded memory."""
+
+    def __init__(self, plan: KeyPlan) -> None:
+        self.plan = plan
+        self._has_only_deletions = True
+
+    def add(self, entry: VersionEntry, end: Change | None) -> None:
+        """Take the next entry, beginning with the current one."""
+        if self._has_only_deletions and end is not None and not entry.is_marker:
+            self.plan.in_bin = entry
+        self._has_only_deletions &= entry.is_marker and MOVED not in entry.attributes.entries
+        self._consider(entry, end)
+
+    @property
+    def _is_gone(self) -> bool:
+        return self._has_only_deletions and not self.plan.current.key.endswith(b"/")
+
+    @abstractmethod
+    def _consider(self, entry: VersionEntry, end: Change | None) -> None:
+        """`end` is None for the current entry."""
+
+    @abstractmethod
+    def finish(self) -> KeyPlan: ...
+
+
+class Rules(ABC):
+    """One kind of restore."""
+
+    def __init__(self, point: RestorePoint) -> None:
+        self.point = point
+
+    @abstractmethod
+    def planner(self, current: VersionEntry) -> KeyPlanner: ...
+
+    @abstractmethod
+    def takes_back(self, current: VersionEntry) -> bool:
+        """Return whether a current version is one of the changes that the restore is about."""
+
+
+class PlanReader:
+    """Turns the pages of a listing of versions into one plan for each key."""
+
+    def __init__(self, planner_for: Callable[[VersionEntry], KeyPlanner]) -> None:
+        self._planner_for = planner_for
+        self._ends = EndReader()
+        self._planner: KeyPlanner | None = None
+
+    def feed(self, entries: Iterable[VersionEntry], *, is_last: bool) -> list[KeyPlan]:
+        """Consume the next page, and return the plans of the keys that it completes."""
+        plans = []
         for entry in entries:
-            if entry.key != self._key:
-                if self._pending is not None:
-                    decided.append(self._decide(None))
-                self._key, self._pending = entry.key, entry
-                self._newest_data, self._moved_ms = None, 0
-            if not entry.is_marker:
-                self._newest_data = self._newest_data or entry
-            elif isinstance(dates := entry.attributes.get(MOVED), list):
-                is_of_then = max(dates) <= self._to_ms < entry.mtime_ms
-                self._moved_ms = dates[0] if is_of_then else self._moved_ms
-            if self._pending is not None and entry.mtime_ms <= self._to_ms:
-                name = name_at(entry.attributes, self._to_ms)
-                if name is None or self._had_this_name(entry, name):
-                    decided.append(self._decide(entry))
-        if is_last and self._pending is not None:
-            decided.append(self._decide(None))
-        return decided
-
-    def _had_this_name(self, entry: VersionEntry, name: FormerName) -> bool:
-        """Consider a version that has been renamed since the time."""
-        last, self._last_name = self._last_name, name.digest
-        if last is not None and (last == name.digest or "" in (last, name.digest)):
-            return False  # It may be an older version of the same file.
-        if name.digest == digest_of(entry.key):
-            return True
-        if not entry.is_marker and name.until_ms > self._until_ms:
-            self._renamed, self._until_ms = entry, name.until_ms
-        return False
-
-    def _decide(self, own: VersionEntry | None) -> KeyHistory:
-        assert self._pending is not None
-        then = own if own is not None and not own.is_marker else self._renamed or own
-        has_left = (then.mtime_ms if then else 0) < self._moved_ms
-        history = KeyHistory(self._pending, then, then is self._newest_data, has_left)
-        self._pending, self._renamed, self._until_ms, self._last_name = None, None, 0, None
-        return history
+            if self._planner is None:
+                self._planner = self._planner_for(entry)
+            elif self._planner.plan.current.key != entry.key:
+                plans.append(self._planner.finish())
+                self._planner = self._planner_for(entry)
+            self._planner.add(entry, self._ends.end_of(entry))
+        if is_last and self._planner is not None:
+            plans.append(self._planner.finish())
+            self._planner = None
+        return plans
 
 
-def original_key(history: KeyHistory, point: RestorePoint) -> bytes:
-    """Return the key under which `then` comes back.
-
-    A file that was only renamed keeps its new name, unless that looks like the name of a temporary
-    copy (core/store/files/saving.py). It stays in its folder, since another has other readers.
-    """
-    current, then = history[:2]
-    if not point.originals or then is None or then.is_marker:
-        return current.key
-    note, key = then.attributes.get(RENAMED_BY), key_at(then.attributes, then.key, point.to_ms)
-    is_displaced = then != current or (note and note[2])
-    return key if is_displaced and key.startswith(point.prefix) else then.key
+# --- which versions come back
 
 
-def action_for(
-    history: KeyHistory, point: RestorePoint, *, is_copied: bool = False
-) -> RestoreAction:
-    """With `is_copied`, return what is left to do once all copies are made."""
-    current, then = history[:2]
-    if point.originals and history.has_left:
-        return RestoreAction.KEEP  # The key that has the version now restores it.
-    is_renamed = original_key(history, point) != current.key
-    if then is None or then.is_marker or (is_renamed and is_copied):
-        is_original = (current.attributes.get(ORIGINAL_SINCE) or point.to_ms + 1) <= point.to_ms
-        stays = current.is_marker or point.keeps_new or is_original
-        return RestoreAction.KEEP if stays else RestoreAction.DELETE
-    is_done = is_copied or (then == current and not is_renamed)
-    return RestoreAction.KEEP if is_done else RestoreAction.COPY
+def was_current(entry: VersionEntry, end: Change | None, at_ms: int) -> bool:
+    return entry.mtime_ms <= at_ms and (end is None or at_ms < end.at_ms)
+
+
+def wanted_at(
+    version: VersionEntry, end: Change | None, point: RestorePoint
+) -> Wanted | Missed | None:
+    """Decide the path of a version of the chosen time. Return None if it is outside the folder,
+    both then and now."""
+    former = path_at(version.attributes, version.key, point.to_ms)
+    path = version.key if former is None else former.path
+    in_place = Wanted(version, version.key, end.at_ms if end else None, former)
+    if point.originals and path is not None and path.startswith(point.prefix):
+        return in_place._replace(path=path)
+    if not version.key.startswith(point.prefix):
+        return None
+    was_current_here = end is None or renamed_ms(version.attributes) < end.at_ms
+    if path == version.key or was_current_here:
+        return in_place
+    if point.originals and path is not None:
+        return Missed.ELSEWHERE
+    return in_place._replace(is_new_there=True)
+
+
+def as_safety_copy(current: VersionEntry, point: RestorePoint) -> Wanted | None:
+    """Some editors save by renaming `doc` to `doc~`, and writing `doc` anew. If that may have
+    happened to a version of the chosen time, return how it comes back."""
+    former = path_at(current.attributes, current.key, point.to_ms)
+    if former is None or former.path is None or not former.to_safety_copy:
+        return None
+    if former.path == current.key or not former.path.startswith(point.prefix):
+        return None
+    return Wanted(current, former.path, None, former, only_if_overwritten=True)
+
+
+class GoingBack(Rules):
+    def planner(self, current: VersionEntry) -> KeyPlanner:
+        return _GoingBackKey(self, current)
+
+    def takes_back(self, current: VersionEntry) -> bool:
+        to_ms = self.point.to_ms
+        if current.mtime_ms <= to_ms:
+            return False
+        if origin := origin_of(current):
+            return origin.to_ms != to_ms
+        source_ms: int = current.attributes.get(ORIGINAL_SINCE) or current.mtime_ms
+        return source_ms > to_ms
+
+
+class _GoingBackKey(KeyPlanner):
+    def __init__(self, rules: GoingBack, current: VersionEntry) -> None:
+        super().__init__(KeyPlan(current))
+        self._rules, self._point = rules, rules.point
+        self._staying: VersionEntry | None = None
+        """The version of the chosen time that is current, or whose restored copy is."""
+
+    def _consider(self, entry: VersionEntry, end: Change | None) -> None:
+        if entry.is_marker or not was_current(entry, end, self._point.to_ms):
+            return
+        if end is None:
+            self._staying = entry
+            found: Wanted | Missed | None = as_safety_copy(entry, self._point)
+        else:
+            found = wanted_at(entry, end, self._point)
+        if isinstance(found, Missed):
+            self.plan.miss(found, entry)
+        elif found is not None and self._is_back_and_moved(found):
+            self._staying = entry
+        elif found is not None:
+            self.plan.want(found)
+
+    def _is_back_and_moved(self, wanted: Wanted) -> bool:
+        origin = origin_of(self.plan.current)
+        is_back = origin is not None and origin.identity == identity_of(wanted.version)
+        return is_back and wanted.path != wanted.version.key
+
+    def finish(self) -> KeyPlan:
+        plan, point, current = self.plan, self._point, self.plan.current
+        plan.wanted.sort(key=lambda each: claim_to_key(each.version, point.to_ms), reverse=True)
+        if not current.key.startswith(point.prefix):
+            return plan
+        if plan.wanted and not point.originals:
+            self._one_per_key()
+        if self._is_gone and current.mtime_ms > point.to_ms:
+            plan.miss(Missed.GONE, current)
+        if not (point.keeps_new or current.is_marker or self._staying or plan.has_earlier_state):
+            plan.is_added = self._rules.takes_back(current)
+        return plan
+
+    def _one_per_key(self) -> None:
+        """Of the files that renames have put under this key, count all but one as missed."""
+        plan, key = self.plan, self.plan.current.key
+        files = [self._staying] if self._staying else []
+        files += [each.version for each in plan.wanted if each.path == key]
+        chosen = max(files, key=lambda each: claim_to_key(each, self._point.to_ms))
+        plan.wanted = [each for each in plan.wanted if each.version is chosen or each.path != key]
+        for other in files:
+            if other is not chosen:
+                plan.miss(Missed.ELSEWHERE, other)
+
+
+def claim_to_key(version: VersionEntry, at_ms: int) -> float:
+    """Rank the files under one key. The highest had that key at the time. Next is the one that
+    kept its name longest, since the others were renamed onto it."""
+    former = path_at(version.attributes, version.key, at_ms)
+    return float("inf") if former is None or former.path == version.key else former.until_ms
+
+
+# --- under which name
+
+
+class Placement(Enum):
+    FREE = "free"
+    """No file has the name."""
+    REPLACE = "replace"
+    BESIDE = "beside"
+    """The file that has the name stays, so a numbered name is needed."""
+    IS_BACK = "is back"
+    STAYS = "stays"
+    """The version was only renamed."""
+
+
+class Occupant(NamedTuple):
+    """The file that has a wanted name."""
+
+    version: VersionEntry
+    has_same_content: bool
+    is_equivalent: bool
+    """Whether a copy would change nothing, not even its headers."""
+    is_just_restored: bool = False
+    """Whether this restore has put it there."""
+
+
+def placement(wanted: Wanted, occupant: Occupant | None, rules: Rules) -> Placement:
+    """Decide what happens at the path of a wanted version."""
+    if occupant is None:
+        return Placement.STAYS if wanted.only_if_overwritten else Placement.FREE
+    if occupant.is_equivalent and not would_go_to_bin(wanted, occupant.version, rules):
+        return Placement.IS_BACK
+    if not occupant.is_just_restored and _may_replace(wanted, occupant.version, rules):
+        return Placement.REPLACE
+    if occupant.has_same_content:
+        return Placement.IS_BACK
+    return Placement.STAYS if wanted.only_if_overwritten else Placement.BESIDE
+
+
+def would_go_to_bin(wanted: Wanted, there: VersionEntry, rules: Rules) -> bool:
+    """Return whether the plan of its own key takes a file for an added one. It can't then stand in
+    for the wanted version, even with the same content."""
+    is_other_key = there.key != wanted.version.key
+    return is_other_key and not rules.point.keeps_new and rules.takes_back(there)
+
+
+def _may_replace(wanted: Wanted, there: VersionEntry, rules: Rules) -> bool:
+    is_same_key = there.key == wanted.version.key
+    if is_same_key and not rules.point.originals:
+        return True
+    if not rules.takes_back(there):
+        # Only a backup has a version whose permanent deletion made an older one current again.
+        arrived_ms = max(there.mtime_ms, renamed_ms(there.attributes))
+        return is_same_key and wanted.former is None and arrived_ms <= rules.point.to_ms
+    origin = origin_of(there)
+    is_copy_from_same_key = origin and origin.key_digest == digest_of(wanted.version.key)
+    is_saved_over_it = wanted.former and wanted.former.to_safety_copy
+    is_same_file = bool(is_same_key or is_copy_from_same_key or is_saved_over_it)
+    return is_same_file or not rules.point.keeps_new
+
+
+def numbered_names(path: bytes) -> Iterator[bytes]:
+    stem, extension = splitext(path)
+    for number in range(2, _NUMBER_MAX + 1):
+        name = b"%s (%d)%s" % (stem, number, extension)
+        if len(name) <= KEY_BYTES_MAX:
+            yield name
 
 
 def restored_acl(bucket: Bucket, then: ObjectVersion) -> str | None:
@@ -197,74 +367,19 @@ def restored_acl(bucket: Bucket, then: ObjectVersion) -> str | None:
     return None if acl == PUBLIC_READ and blocks(bucket, Block.NEW_ACLS) else acl
 
 
+def has_same_content(current: ObjectVersion, then: ObjectVersion) -> bool:
+    has_same_etag = (current.size, current.etag_text) == (then.size, then.etag_text)
+    return has_same_etag or current.attributes.get(RESTORED_FROM) == then.timestamp.text
+
+
 def is_equivalent(bucket: Bucket, current: ObjectVersion, then: ObjectVersion) -> bool:
     """Return whether `current` has the content, headers, tags and ACL of `then`, and is encrypted
     if that is."""
-    same_content = (current.size, current.etag_text) == (then.size, then.etag_text) or (
-        current.attributes.get(RESTORED_FROM) == then.timestamp.text
-    )
-    acls = acl_of(bucket, then), restored_acl(bucket, then)
+    dated_headers = with_file_date(then.headers, then.mtime_ms)
     return (
-        same_content
-        and acl_of(bucket, current) in acls
+        has_same_content(current, then)
+        and acl_of(bucket, current) in (acl_of(bucket, then), restored_acl(bucket, then))
         and (current.meta.encryption is not None or then.meta.encryption is None)
-        and sorted(current.headers)
-        in map(sorted, (then.headers, with_file_date(then.headers, then.mtime_ms)))
+        and sorted(current.headers) in (sorted(then.headers), sorted(dated_headers))
         and from_attributes(current.attributes) == from_attributes(then.attributes)
     )
-
-
-def check_versioning(bucket: Bucket) -> None:
-    """Raise NotAllowedHere unless writes to the bucket keep the versions that they replace."""
-    if bucket.versioning.value == Versioning.OFF:
-        raise NotAllowedHere(
-            "Versioning is off for this bucket, so it has no earlier versions to restore."
-        )
-    if bucket.versioning.value == Versioning.SUSPENDED:
-        raise NotAllowedHere(
-            "Versioning is suspended for this bucket, so a restore would overwrite current objects"
-            " permanently. Enable versioning first."
-        )
-
-
-def check_point(bucket: Bucket, point: RestorePoint, now_ms: int) -> None:
-    """Raise InvalidArgument if the bucket had no state at that point."""
-    if len(point.prefix) > KEY_BYTES_MAX:
-        raise InvalidArgument(f"A prefix can have at most {KEY_BYTES_MAX} bytes.")
-    if point.to_ms > now_ms:
-        raise InvalidArgument("That time is in the future by this node's clock.")
-    if point.to_ms < bucket.created_ms <= now_ms:
-        raise InvalidArgument("The bucket did not exist yet at that time.")
-
-
-def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[RestoreWarning]:
-    """Return the reasons why versions that were current at that point may be gone."""
-    found = []
-    days, rule = shortest_period(bucket.lifecycle.value, point.prefix.decode()) or (0, "")
-    if days and point.to_ms + days * DAY_MS <= now_ms:
-        message = (
-            f"The lifecycle rule {rule!r} removes versions {format_count(days, 'day')} "
-            "after they were replaced, so versions from that time may be gone."
-        )
-        found.append(RestoreWarning("lifecycle", message))
-    elif emptied_ms(bucket) > point.to_ms:
-        message = "Emptying the bin or an earlier rule may have removed versions from that time."
-        found.append(RestoreWarning("removed", message))
-    if _versioning_set_us(bucket) // 1000 > point.to_ms:
-        message = (
-            "Versioning or Object Lock was last set after that time. If versioning was not enabled"
-            " throughout, objects that were overwritten or deleted in the meantime may be gone."
-        )
-        found.append(RestoreWarning("versioning", message))
-    return found
-
-
-def emptied_ms(bucket: Bucket) -> int:
-    """See EMPTIED."""
-    return bucket.documents.get(EMPTIED) or 0
-
-
-def _versioning_set_us(bucket: Bucket) -> int:
-    """Object Lock gives versioning a timestamp that nothing can exceed, so its own is used."""
-    lock = bucket.documents.entries.get(LOCK_DOCUMENT)
-    return (bucket.versioning if lock is None else lock).timestamp_us

@@ -15,7 +15,9 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
+from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId
+from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.records import pack, stored
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -23,7 +25,7 @@ from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_plan import RestoreWarning
+from garage_lite.core.store.restore_checks import RestoreWarning
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
@@ -103,6 +105,10 @@ class BucketReport:
         """The stored form of the job's `position` at its last checkpoint."""
         return dict(self.request.get(_POSITION, {}))
 
+    def warn(self, warning: RestoreWarning) -> None:
+        if warning not in self.warnings:
+            self.warnings.append(warning)
+
     def add_failure(self, key: bytes, reason: str) -> None:
         self.failed += 1
         if len(self.failures) < FAILURES_MAX:
@@ -133,7 +139,7 @@ class BucketJob(ABC):
         job_id, now_ms = services.entropy.token(8).hex(), services.clock.now_ms()
         self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
         self.name = f"Bucket {self.kind}{' preview' if preview else ''} {job_id}"
-        self.bucket, self.is_preview, self._services = bucket, preview, services
+        self.bucket, self.is_preview, self.services = bucket, preview, services
         self.confirmed = services.objects.storage.tables.timestamps.confirmation()
 
     @abstractmethod
@@ -153,19 +159,29 @@ class BucketJob(ABC):
             self.report.request[_POSITION] = pack(self.position)
         return self.report
 
-    def take_over(self, report: BucketReport) -> None:
-        """Continue the report of an interrupted job. Call this before the job starts."""
+    def take_over(self, report: BucketReport, confirmed: Confirmation) -> Confirmation:
+        """Continue an interrupted job before this one starts. Return the confirmation to store."""
         self.name = self.name.replace(self.report.id, report.id)
         self.report = report
+        now_us = self.services.clock.monotonic_us()
+        self.confirmed = replace(confirmed, was_interrupted=True, launched_us=now_us)
+        return self.confirmed
 
-    def _tally(self, action: str) -> KeyTally:
-        return self.report.tallies.setdefault(action, KeyTally())
+    def is_after_confirmation(self, change_ms: int | None) -> bool:
+        """A change that a wrong clock has dated in the future is not."""
+        clock = self.services.clock
+        if change_ms is None or too_far_ahead(1000 * change_ms, clock.now_us()):
+            return False
+        return self.confirmed.is_before_date(change_ms, clock)
 
-    def _count_restored(self, key: bytes, size: int, *, replaces: bool) -> None:
+    def tally(self, action: str) -> KeyTally:
+        return self.report.tallies.setdefault(str(action), KeyTally())
+
+    def count_restored(self, key: bytes, size: int, *, replaces: bool) -> None:
         for action in ("restored", "replaced") if replaces else ("restored",):
-            self._tally(action).add(key, size)
+            self.tally(action).add(key, size)
 
-    async def _step(self, step: Callable[[], Awaitable[T]], attempts: int) -> T:
+    async def step(self, step: Callable[[], Awaitable[T]], attempts: int) -> T:
         """Take a step, unless the job is canceled. Repeat it while it raises Unavailable."""
         await asyncio.sleep(0)  # The reads of a single node may never wait.
         while True:

@@ -36,7 +36,7 @@ from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.purge_plan import PurgeScope, check_purge_versioning, check_scope
-from garage_lite.core.store.restore_plan import (
+from garage_lite.core.store.restore_checks import (
     CLOCK_WARNING,
     RestorePoint,
     RestoreWarning,
@@ -89,8 +89,8 @@ class PurgeJob(BucketJob):
         self.scope = scope
         self.warnings = warnings_for(bucket, RestorePoint(b"", scope.after_ms), now_ms)
         self.report.warnings = self.warnings
-        self.versions, self.markers = self._tally("versions"), self._tally("deleteMarkers")
-        self.uploads = self._tally("uploads")
+        self.versions, self.markers = self.tally("versions"), self.tally("deleteMarkers")
+        self.uploads = self.tally("uploads")
         self._is_key_known = scope.writer is None or services.catalog.has_had_key(scope.writer)
         self._upload_marker: UploadListMarker | None = None
         self._marker = START
@@ -108,19 +108,19 @@ class PurgeJob(BucketJob):
 
     async def run(self) -> None:
         for step in (self._next_uploads, self._next_page, self._next_renames):
-            while await self._step(step, _ATTEMPTS):
+            while await self.step(step, _ATTEMPTS):
                 pass
         if not (self._is_key_known or self.uploads.count):
             raise InvalidArgument(_UNKNOWN_KEY)
 
     async def _checked_bucket(self) -> Bucket:
-        bucket = await self._services.catalog.confirmed_bucket(self.bucket)
+        bucket = await self.services.catalog.confirmed_bucket(self.bucket)
         check_purge_versioning(bucket)
         return bucket
 
     async def _next_uploads(self) -> bool:
         """Handle one page, and return whether there is another. So does `_next_page`."""
-        page = await self._services.uploads.list_uploads(
+        page = await self.services.uploads.list_uploads(
             self.bucket, after=self._upload_marker, limit=PAGE_UPLOADS
         )
         sizes = [size async for size in map_bounded(self._purge_upload, [*zip(page.entries)])]
@@ -135,7 +135,7 @@ class PurgeJob(BucketJob):
     async def _purge_upload(self, entry: UploadEntry) -> int | None:
         """Return the upload's size if it was started or received a part in the period. Abort it if
         it also belongs to the access key."""
-        uploads, where = self._services.uploads, (self.bucket, entry.key, entry.upload_id)
+        uploads, where = self.services.uploads, (self.bucket, entry.key, entry.upload_id)
         size, is_recent = 0, self.scope.covers_time(entry.upload.started_ms)
         marker: int | None = 0
         with suppress(NoSuchUpload):  # completed or aborted concurrently
@@ -156,12 +156,12 @@ class PurgeJob(BucketJob):
 
     async def _next_page(self) -> bool:
         page = self._page = self._page or await page_after(
-            self._services.listing, self.bucket, self._marker, limit=PAGE_VERSIONS
+            self.services.listing, self.bucket, self._marker, limit=PAGE_VERSIONS
         )
         bucket = await self._checked_bucket()
         recent = [entry for entry in page.entries if self.scope.covers_time(entry.mtime_ms)]
         chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
-        now_ms = self._services.clock.now_ms()
+        now_ms = self.services.clock.now_ms()
         doubtful = [one for one in chosen if self.scope.is_doubtful(one.mtime_ms, now_ms)]
         chosen = [one for one in chosen if not self.scope.is_doubtful(one.mtime_ms, now_ms)]
         for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):
@@ -185,11 +185,11 @@ class PurgeJob(BucketJob):
             since_ms = renamed_us(own.attributes, since_us) // 1000
             renamed = Confirmation(created_ms=since_ms, created_clock=since_us)
             renamed.launched_us = self.confirmed.launched_us
-            return there.has_data and renamed.is_before(there, self._services.clock)
+            return there.has_data and renamed.is_before(there, self.services.clock)
 
         if self.is_preview:
             return False
-        page = await page_after(self._services.listing, self.bucket, self._marker)
+        page = await page_after(self.services.listing, self.bucket, self._marker)
         for entry in page.entries:
             note = entry.attributes.entries.get(RENAMED_BY) if entry.is_latest else None
             at_us = renamed_us(entry.attributes, note.timestamp_us) if note else 0
@@ -198,7 +198,7 @@ class PurgeJob(BucketJob):
                 bucket, old = await self._checked_bucket(), note.value[1]
                 back = RenameRequest(bucket, entry.key, old.encode(), True, keeps, authorize=None)
                 try:
-                    await rename(self._services.objects.storage, back)
+                    await rename(self.services.objects.storage, back)
                 except (CallerError, DiskFull):
                     self.report.add_failure(entry.key, f"It can't be renamed back to {old}.")
         self._marker = page.next or START
@@ -221,11 +221,11 @@ class PurgeJob(BucketJob):
             each = [(bucket, entry) for entry in entries]
             return [refusal async for refusal in map_bounded(self._refusal, each)]
         wanted = [DeleteKey(entry.key, entry.version_id, bypass=True) for entry in entries]
-        results = await self._services.objects.delete_many(bucket, wanted)
+        results = await self.services.objects.delete_many(bucket, wanted)
         return [result.message if isinstance(result, CallerError) else None for result in results]
 
     async def _refusal(self, bucket: Bucket, entry: VersionEntry) -> str | None:
-        objects, lock = self._services.objects, lock_of(entry.attributes)
+        objects, lock = self.services.objects, lock_of(entry.attributes)
         modes = {each.mode for each in vault_locks(bucket)}
         if LockMode.COMPLIANCE in modes and not entry.is_marker:
             with suppress(NotFound):  # removed concurrently

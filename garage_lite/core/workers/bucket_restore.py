@@ -1,12 +1,7 @@
-"""Restores a bucket or prefix to its state at an earlier time, as a background job.
+"""Takes a bucket or folder back in time, or undoes one author's changes, as a background job.
 
-A job reads the versions one page at a time. It adds a copy of the earlier version or a delete
-marker to each key that has changed, and removes no content. A restore of the originals takes a
-deleted file out of the bin instead, which needs no space. A preview does the same without writing.
-`core/store/restore_plan.py` makes the decisions, and each is authorized for the job's principal.
-
-Delete markers are added in a second pass, so that on a full disk they can't use up the room that
-the copies need.
+The job reads the versions one page at a time, and continues after a restart. The decisions are in
+`core/store/restore_plan.py` and `undo_plan.py`, and `restore_actions.py` carries them out.
 """
 
 from __future__ import annotations
@@ -14,70 +9,73 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator
+from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import CallerError, DiskFull, GarageLiteError, Unavailable
+from garage_lite.core.errors import (
+    Unavailable,
+)
+from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.confirmation import LATER, Write
-from garage_lite.core.model.object_lock.configuration import (
-    LockMode,
-    default_retention,
-    may_hold_locks,
-)
-from garage_lite.core.model.vault import former_locks
-from garage_lite.core.store.files.displaced import keep_moved_file
+from garage_lite.core.model.confirmation import Confirmation
+from garage_lite.core.records import unpack
 from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.service import Files
+from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.pages import VersionListMarker
-from garage_lite.core.store.restore_plan import (
+from garage_lite.core.store.objects.quotas import read_counters
+from garage_lite.core.store.restore_checks import (
     CLOCK_WARNING,
-    HistoryReader,
-    KeyHistory,
-    RestoreAction,
     RestorePoint,
-    action_for,
     check_point,
     check_versioning,
-    is_equivalent,
+    history_start_ms,
     may_be_later,
-    original_key,
     warnings_for,
 )
+from garage_lite.core.store.restore_plan import (
+    GoingBack,
+    KeyPlan,
+    PlanReader,
+    Rules,
+)
+from garage_lite.core.store.undo_plan import Reach, Undo, UndoPlan
 from garage_lite.core.store.versions.recovery import (
-    check_copyable,
-    copy_to_current,
-    undelete,
+    QUOTA_FACTOR,
 )
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
-from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices
+from garage_lite.core.workers.bucket_jobs import BucketJob, BucketReport, JobServices
+from garage_lite.core.workers.restore_actions import RestoreActions
+from garage_lite.core.workers.restore_progress import (
+    Phase,
+    RestoreProgress,
+    announce_undo,
+    new_undo,
+    settle_alerts,
+)
 
 ADMINISTRATOR: Final = Principal(Kind.ADMINISTRATOR, None)
 PAGE_VERSIONS: Final = 500
 _CONCURRENT_KEYS: Final = 8
 _ATTEMPTS: Final = 5
-_NO_SPACE: Final = (
-    "The disk is full or the storage limit is reached, and a restore needs space for its copies."
-)
-_NO_SPACE_FOR_MARKERS: Final = (
-    "The copies are done, but there is no space to mark all newer objects as deleted."
-)
-_PURGE: Final = (
-    "If a stolen key has filled the disk, remove what it wrote instead, in the bucket's settings or"
-    " with `garage-lite bucket purge-writes`."
-)
-_MAKE_ROOM: Final = (
-    "Free space outside this bucket, enlarge the disk, or raise the limit with `garage-lite node"
-    " limit`, and run the restore again. Until then, rclone with `--s3-version-at` downloads"
-    " the earlier state."
-)
+_ATTEMPTS_AFTER_RESTART: Final = 1800
+"""After a power cut, the other nodes of a cluster get an hour to return."""
+_AFTER_ALL_NAMES: Final = b"\xff"
+
+
+@dataclass(slots=True)
+class Position:
+    confirmed: Confirmation
+    principal: Principal
+    progress: RestoreProgress
 
 
 class RestoreJob(BucketJob):
-    """One restore or preview. `examined` counts keys, including those that are deleted now and
-    were deleted then."""
+    """One restore or preview. `examined` counts the keys that it covers, including those that are
+    deleted now and were deleted then."""
 
     kind = "restore"
     log = logging.getLogger(__name__)
@@ -91,134 +89,174 @@ class RestoreJob(BucketJob):
         *,
         preview: bool,
         by: Principal = ADMINISTRATOR,
+        utc_offset_ms: int = 0,
+        interrupted: BucketReport | None = None,
     ) -> None:
         """Raises AccessDenied, NotAllowedHere or InvalidArgument."""
         request = {"prefix": point.prefix.decode(errors="replace"), "to_ms": point.to_ms}
-        options = {"keeps_new": point.keeps_new, "originals": point.originals, "account": by.id}
-        request |= {name: value for name, value in options.items() if value}
+        options = {name: getattr(point, name) for name in point._field_defaults}
+        request |= {name: value for name, value in (options | {"account": by.id}).items() if value}
         super().__init__(services, bucket.id, request, preview)
-        self._files = Files(services, by, bucket)
-        self._files.rights.require_list(point.prefix, LIST_VERSIONS)
+        self.point, self._files = point, Files(services, by, bucket)
+        self.position: Position = Position(self.confirmed, by, RestoreProgress())
+        if interrupted is not None:
+            self.position = unpack(Position, interrupted.position)
+            self.position.confirmed = self.take_over(interrupted, self.position.confirmed)
+            return
+        if point.author is None:
+            self._files.rights.require_list(point.prefix, LIST_VERSIONS)
+        else:
+            self._files.rights.listable(b"", LIST_VERSIONS)
+            self.position.progress = new_undo(self, bucket, point.author, utc_offset_ms)
         check_versioning(bucket)
         check_point(bucket, point, self.report.started_ms)
-        self.point = point
-        self.warnings = self.report.warnings = warnings_for(bucket, point, self.report.started_ms)
-        self.restored, self.deleted = self._tally("restored"), self._tally("deleted")
-        self._has_deletions = self._is_second_pass = False
+        self.report.warnings = warnings_for(bucket, point, self.report.started_ms)
+
+    @classmethod
+    def continuing(cls, services: JobServices, report: BucketReport) -> RestoreJob:
+        """Raises NoSuchBucket, or ValueError if the report is not valid."""
+        request = report.request
+        options = {name: request[name] for name in RestorePoint._field_defaults if name in request}
+        point = RestorePoint(request["prefix"].encode(), request["to_ms"], **options)
+        bucket = services.catalog.bucket_by_id(BucketId(bytes.fromhex(report.bucket_id)))
+        by = unpack(Position, report.position).principal
+        return cls(services, bucket, point, preview=False, by=by, interrupted=report)
 
     def progress(self) -> str:
         return f"{format_count(self.report.examined, 'key')} examined"
 
     def summary(self) -> str:
-        return f"{self.restored.count} restored, {self.deleted.count} deleted"
+        return f"{self.tally('restored').count} restored, {self.tally('deleted').count} deleted"
 
     async def run(self) -> None:
-        await self._pass()
-        if self._has_deletions:
-            self._is_second_pass = True
-            await self._pass()
+        point, progress, clock = self.point, self.position.progress, self.services.clock
+        rules: Rules = GoingBack(point)
+        if progress.facts is not None:
+            reach = Reach(history_start_ms(self._files.bucket, clock.now_ms()))
+            rules = Undo(point, progress.facts, reach)
+        await announce_undo(self, point)
+        await RestoreScan(self, self._files, rules, progress).run()
+        # Versions may have expired meanwhile, above all while the node was off.
+        for warning in warnings_for(self._files.bucket, point, clock.now_ms()):
+            self.report.warn(warning)
+        await settle_alerts(self, point, progress)
 
-    async def _pass(self) -> None:
-        reader, marker = HistoryReader(self.point.to_ms), VersionListMarker(b"", None)
-        read = partial(self._services.listing.versions, self.bucket, prefix=self.point.prefix)
-        while True:
-            after = partial(read, key_marker=marker.key, version_marker=marker.version_id)
-            page = await self._step(partial(after, limit=PAGE_VERSIONS), _ATTEMPTS)
-            scope = self._files.rights.listable(self.point.prefix, LIST_VERSIONS)
-            shown = (each for each in page.entries if scope.shows(each.key))
-            histories = iter(reader.feed(shown, is_last=page.next is None))
-            await gather_or_cancel([self._drain(histories) for _ in range(_CONCURRENT_KEYS)])
-            self.job.check_canceled()
-            if page.next is None:
-                return
-            marker = page.next if reader.is_within_key else VersionListMarker(page.next.key, None)
 
-    async def _drain(self, histories: Iterator[KeyHistory]) -> None:
-        while not self.job.is_canceled and (history := next(histories, None)):
-            first, last = (action_for(history, self.point, is_copied=b) for b in (False, True))
-            is_deletion = last is RestoreAction.DELETE
-            self._has_deletions |= is_deletion and not self.is_preview
-            if first is not RestoreAction.DELETE and not self._is_second_pass:
-                await self._restore_key(history, first)
-                self.report.examined += 1
-            if is_deletion and (self.is_preview or self._is_second_pass):
-                await self._restore_key(history, last)
-                self.report.examined += first is last
+class RestoreScan:
+    """Reads a bucket's versions for a job, and acts on the plan of each key."""
 
-    async def _restore_key(self, history: KeyHistory, action: RestoreAction) -> None:
-        """Restore one key, or report why not. Raises the errors that would recur for every key."""
-        current, now_ms = history.current, self._services.clock.now_ms()
-        if may_be_later(current, self.point.to_ms, now_ms) and CLOCK_WARNING not in self.warnings:
-            self.warnings.append(CLOCK_WARNING)
-        if action is not RestoreAction.KEEP:
-            await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
-        try:
-            bucket = await self._services.catalog.confirmed_bucket(self.bucket)
-        except Unavailable:  # `_step` is only for retries: its cancellation interrupts other keys.
-            confirm = partial(self._services.catalog.confirmed_bucket, self.bucket)
-            bucket = await self._step(confirm, _ATTEMPTS)
-        # A write made with this state removes no version, even if versioning is suspended now.
-        check_versioning(bucket)
-        try:
-            if action is RestoreAction.DELETE:
-                self._refuse_later(current)
-                await self._files.require_delete(current.key)
-                if not self.is_preview:
-                    await self._services.objects.delete(bucket, current.key)
-                self.deleted.add(current.key, current.size)
-            elif action is RestoreAction.COPY:
-                await self._bring_back(bucket, history)
-            elif not current.is_marker:
-                self.report.unchanged += 1
-        except DiskFull as error:
-            raise DiskFull(self._no_space(bucket)) from error
-        except GarageLiteError as error:
-            self.report.add_failure(current.key, error.message)
-            if not self.is_preview:
-                self.log.warning("%s: cannot restore %r: %s", self.name, current.key, error.message)
+    def __init__(
+        self, job: BucketJob, files: Files, rules: Rules, progress: RestoreProgress
+    ) -> None:
+        self._job, self._files, self._rules, self._progress = job, files, rules, progress
+        self._services, self._point = job.services, rules.point
+        self._actions = RestoreActions(job, files, rules, progress)
+        self._folder = b"" if rules.point.author else rules.point.prefix
+        self._attempts = _ATTEMPTS_AFTER_RESTART if job.confirmed.was_interrupted else _ATTEMPTS
+        self._lists_all = files.rights.may_list(b"", LIST_VERSIONS, deep=True)
 
-    def _refuse_later(self, newest: Write | None) -> None:
-        if (
-            newest
-            and not self.is_preview
-            and self.confirmed.is_recent(newest, self._services.clock)
-        ):
-            raise CallerError(LATER)
+    async def run(self) -> None:
+        """Continue from the progress."""
+        progress = self._progress
+        await self._job.step(self._measure, self._attempts)
+        if progress.phase is Phase.FOLDER:
+            await self._read(self._folder)
+            if self._folder and self._point.originals:
+                progress.begin(Phase.BUCKET)
+        if progress.phase is Phase.BUCKET:
+            await self._read(b"", skipped=self._folder)
+        if progress.has_added_files:
+            if progress.phase is not Phase.REMOVING:
+                progress.begin(Phase.REMOVING)
+            await self._read(self._folder)
 
-    def _no_space(self, bucket: Bucket) -> str:
-        """Say what is left to do. A purge is no help with versions in compliance mode."""
-        default = default_retention(bucket)
-        is_final = former_locks(bucket) or (default and default.mode is LockMode.COMPLIANCE)
-        what = _NO_SPACE_FOR_MARKERS if self._is_second_pass else _NO_SPACE
-        return f"{what} {_MAKE_ROOM if is_final else _PURGE}"
+    async def _measure(self) -> None:
+        storage, bucket = self._services.objects.storage, self._files.bucket
+        if self._lists_all and (self._point.originals or not self._folder):
+            self._progress.expected = (await read_counters(storage.tables, bucket.id)).objects
+        if self._job.is_preview and self._point.originals:
+            self._actions.room = min(await storage.quotas.room(bucket, QUOTA_FACTOR), default=None)
 
-    async def _bring_back(self, bucket: Bucket, history: KeyHistory) -> None:
-        """Make the earlier version current, unless the current one is equivalent."""
-        services, point, (current, then) = self._services, self.point, history[:2]
-        assert then is not None
-        objects, files, key = services.objects, self._files, original_key(history, point)
-        source = await objects.head(bucket.id, then.key, then.version_id)
-        await files.authorize_copy(
-            then.key, source, files, key, version_id=then.version_id, keeps_acl=True
+    async def _read(self, prefix: bytes, skipped: bytes = b"") -> None:
+        """Handle the keys with a prefix, except those in the folder `skipped`, if one is given."""
+        job, progress, reader = self._job, self._progress, PlanReader(self._rules.planner)
+        read = partial(
+            self._services.listing.versions, job.bucket, prefix=prefix, limit=PAGE_VERSIONS
         )
-        is_own, exists = key == then.key, not current.is_marker
-        newest = None
-        if not is_own or (exists and (point.originals or current.size == then.size)):
-            newest = await objects.newest(bucket.id, key)
-            exists = newest is not None and newest.has_data
-            if newest and exists and is_equivalent(bucket, newest, source):
-                self.report.unchanged += 1
-                return
-        self._refuse_later(newest or (current if is_own else None))
-        if point.originals and is_own and history.is_newest_data and not may_hold_locks(bucket):
-            if not (self.is_preview or await undelete(services.listing, objects, bucket, key)):
-                raise CallerError(LATER)
-        elif self.is_preview:
-            check_copyable(source)
-        else:
-            if newest and point.originals and newest.size:
-                await keep_moved_file(files, key, newest, point.to_ms)
-            original = key if point.originals else None
-            await copy_to_current(objects, services.copies, bucket, then.key, source, original)
-        if not (point.originals and key.endswith(b"/")):  # People count only files.
-            self._count_restored(key, then.size, replaces=exists)
+        marker: VersionListMarker | None = VersionListMarker(
+            bytes.fromhex(progress.page_after), None
+        )
+        while marker is not None:
+            read_page = partial(read, key_marker=marker.key, version_marker=marker.version_id)
+            page = await job.step(read_page, self._attempts)
+            entries, marker = page.entries, page.next
+            if skipped:
+                entries = [each for each in entries if not each.key.startswith(skipped)]
+                if marker is not None and marker.key.startswith(skipped):
+                    marker = VersionListMarker(skipped + _AFTER_ALL_NAMES, None)
+            plans = reader.feed(entries, is_last=marker is None)
+            waiting = iter([each for each in plans if not progress.is_done(each.current.key)])
+            shown = self._files.rights.listable(self._folder, LIST_VERSIONS)
+            await gather_or_cancel(self._drain(waiting, shown) for _ in range(_CONCURRENT_KEYS))
+            job.job.check_canceled()
+            if plans:
+                progress.page_after = plans[-1].current.key.hex()
+
+    async def _drain(self, plans: Iterator[KeyPlan], shown: Listable) -> None:
+        progress = self._progress
+        while not self._job.job.is_canceled and (plan := next(plans, None)):
+            key = plan.current.key.hex()
+            progress.last_begun = max(progress.last_begun, key)
+            if key not in progress.unfinished:
+                progress.unfinished.append(key)
+            await self._carry_out(plan, shown)
+            progress.unfinished.remove(key)
+
+    def _is_shown(self, key: bytes, shown: Listable) -> bool:
+        return key.startswith(self._folder) and shown.shows(key)
+
+    async def _carry_out(self, plan: KeyPlan, shown: Listable) -> None:
+        job, progress = self._job, self._progress
+        is_shown = self._is_shown(plan.current.key, shown)
+        if is_shown and plan.is_added:
+            if job.is_preview or progress.phase is Phase.REMOVING:
+                await self._actions.move_to_bin(await self._checked_bucket(), plan.current)
+            else:
+                progress.has_added_files = True
+        if progress.phase is Phase.REMOVING:
+            return
+        if plan.wanted:
+            visible = [each for each in plan.wanted if self._is_shown(each.path, shown)]
+            progress.has_hidden_files |= len(visible) < len(plan.wanted)
+            plan.wanted = visible
+        if plan.wanted:
+            await self._actions.bring_back(await self._checked_bucket(), plan)
+        progress.scanned += is_shown or self._lists_all
+        job.report.examined += is_shown or bool(plan.wanted)
+        if is_shown:
+            self._count(plan)
+        elif isinstance(plan, UndoPlan) and (plan.days or plan.missed):
+            progress.has_hidden_files = True
+
+    def _count(self, plan: KeyPlan) -> None:
+        job, current = self._job, plan.current
+        for reason, version in plan.missed:
+            job.tally(reason).add(version.key, version.size)
+        if not (plan.wanted or plan.missed or plan.is_added or current.is_marker):
+            job.report.unchanged += 1
+        if isinstance(plan, UndoPlan):
+            self._progress.add_days(plan.days)
+            self._progress.files_back += plan.files_back
+        if may_be_later(current, self._point.to_ms, job.report.started_ms):
+            job.report.warn(CLOCK_WARNING)
+
+    async def _checked_bucket(self) -> Bucket:
+        """A write made with this state removes no version, even if versioning is suspended now."""
+        await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
+        confirm = partial(self._services.catalog.confirmed_bucket, self._job.bucket)
+        try:
+            bucket = await confirm()
+        except Unavailable:  # `step` is only for retries: its cancellation interrupts other keys.
+            bucket = await self._job.step(confirm, self._attempts)
+        check_versioning(bucket)
+        return bucket

@@ -7,7 +7,7 @@ import pytest
 
 from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.store.restore_plan import RestorePoint
+from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.workers.bucket_restore import RestoreJob
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.files import restore as file_restore
@@ -75,10 +75,12 @@ async def files(running):
                 ("V a=1 B a>b T -b B", "b=1", ""),
                 ("V a=1 B T a>b B", "b=1", ""),
                 ("V a=1 B T a>b b=x B", "a=1 b=x", ""),
-                ("V a=1 b=2 B T a>b B", "a=1 b=2", "moved"),
+                ("V a=1 b=2 B T a>b B", "b=1 b (2)=2", ""),
+                ("V a=1 B T B a>b", "b=1", ""),
+                ("V a=1 T B a>b b=x a=n", "a=n a (2)=1 b=x", ""),
                 ("V a=1 b=2 c=3 B a=4 -b T -c", "a=4 c=3", "history"),
                 ("a=1 B b=2 T a=x B -b V", "a=1 b=2", "history"),
-                ("a=1 b=2 B T a>b B V", "a=1 b=2", "history"),
+                ("a=1 b=2 B T a>b B V", "b=1 b (2)=2", "history"),
                 ("a=1 T a=x V B", "a=x", "history"),
             ]
         ),

@@ -19,6 +19,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.workers import bucket_jobs, bucket_restore
 from garage_lite.core.workers.runtime import job_files
 from garage_lite.core.workers.runtime.runner import WorkerRunner
+from garage_lite.web.admin.handlers.bucket_restore import continue_bucket_restores
 from tests.core.store.objects.customer_keys import KEY as CUSTOMER_KEY
 from tests.support.objects import Bytes, put
 from tests.support.waiting import until_async
@@ -181,8 +182,8 @@ async def restarted(bucket):
     return await bucket.do("ListBucketRestores", {"bucketId": bucket.hex})
 
 
-async def test_reports_survive_a_restart_and_name_the_interruption(bucket, monkeypatch, tmp_path):
-    monkeypatch.setattr(bucket_restore, "PAGE_VERSIONS", 2)
+async def test_reports_survive_a_restart_and_the_restore_goes_on(bucket, monkeypatch, tmp_path):
+    monkeypatch.setattr(bucket_restore, "PAGE_VERSIONS", 3)
     for key in ("é".encode(), b"b"):
         await bucket.put(key, b"old")
     finished, then = await bucket.restore(bucket.moment()), bucket.moment()
@@ -209,10 +210,16 @@ async def test_reports_survive_a_restart_and_name_the_interruption(bucket, monke
     (tmp_path / "bucket-jobs/other.json").write_text("[1]")
     interrupted, earlier = await restarted(bucket)
     assert earlier == finished and counts(interrupted) == (1, 0, 0, 0)
-    assert interrupted["state"] == "failed" and "interrupted" in interrupted["error"]
+    assert interrupted["state"] == "running"
     assert await bucket.do("ListBucketPurges", {"bucketId": bucket.hex}) == purges
-    assert counts(await bucket.restore(then)) == (1, 0, 1, 0)
-    assert len(list((tmp_path / "bucket-jobs").iterdir())) == 4, "the damaged files are gone"
+    bucket.moment(30 * DAY_MS)
+    await bucket.put(b"c", b"written a month later")
+    await continue_bucket_restores(bucket.lone.context)
+    job = await bucket.ended(interrupted)
+    assert (job["state"], job["examined"], counts(job)) == ("finished", 3, (2, 0, 0, 1))
+    contents = [each[0] for each in (await bucket.state()).values()]
+    assert contents == [b"old", b"written a month later", b"old"]
+    assert len(list((tmp_path / "bucket-jobs").iterdir())) == 3, "the damaged files are gone"
 
 
 @pytest.mark.parametrize("saves_with_room", [0, 1])
@@ -275,7 +282,7 @@ async def test_encrypted_copies_share_their_blocks_if_all_nodes_can_read_them(
 
 @pytest.mark.parametrize("mode", LockMode)
 async def test_without_space_copies_come_first_and_the_advice_can_help(bucket, monkeypatch, mode):
-    async def full(*arguments):
+    async def full(*arguments, **options):
         raise DiskFull
 
     await bucket.lone.context.buckets.set_object_lock(bucket.id, DefaultRetention(mode, 1))

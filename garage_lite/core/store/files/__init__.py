@@ -14,7 +14,7 @@ authorizes each operation itself, with the same table of implied actions as S3.
     thumbnails    store and read the thumbnail of a file
     tree          keys as the files and folders of a drive
     saving        saves by renaming, which keep the history with the document
-    displaced     keeps a moved file whose name going back in time needs
+    readers       whether another name would show a restored version to more people
     search        sorting and searching a whole folder in bounded memory
     bin           the rows of the bin, in bounded memory
     folder_names  the existing folder that a typed name means

@@ -136,10 +136,10 @@ class Quotas:
         parts = await asyncio.gather(*map(self.usage, buckets))
         return Usage._make(map(sum, zip(Usage(), *parts, strict=True)))
 
-    async def room(self, bucket: Bucket) -> list[int]:
+    async def room(self, bucket: Bucket, factor: int = 1) -> list[int]:
         """Return the bytes that are left under each size quota that covers the bucket."""
         found = []
-        for _, buckets, size_max, _ in list(self._limits(bucket)):
+        for _, buckets, size_max, _ in list(self._limits(bucket, factor)):
             if size_max is not None:
                 usage = await self.total_usage(buckets)
                 used = usage.version_bytes + usage.part_bytes + usage.overhead_bytes(size_max)
@@ -177,22 +177,26 @@ class Quotas:
 
     @asynccontextmanager
     async def reserving(
-        self, bucket: Bucket | None, measure: Measure, *, is_upload: bool = False
+        self, bucket: Bucket | None, measure: Measure, *, is_upload: bool = False, factor: int = 1
     ) -> AsyncIterator[None]:
         """Hold a reservation of `measure()` if the bucket has a quota. See `Reservation.set`."""
         if bucket is None or not has_quotas(bucket):
             yield
             return
-        with self.reservation(bucket, is_upload=is_upload) as reservation:
+        with self.reservation(bucket, is_upload=is_upload, factor=factor) as reservation:
             await reservation.set(measure)
             yield
 
     @contextmanager
-    def reservation(self, bucket: Bucket, *, is_upload: bool = True) -> Iterator[Reservation]:
+    def reservation(
+        self, bucket: Bucket, *, is_upload: bool = True, factor: int = 1
+    ) -> Iterator[Reservation]:
         """Provide an empty reservation in a bucket that has a quota, and release it at the end."""
         share = partial(self._share, upload_to=bucket.id if is_upload else None)
         with ExitStack() as stack:
-            yield Reservation([stack.enter_context(share(each)) for each in self._limits(bucket)])
+            yield Reservation(
+                [stack.enter_context(share(each)) for each in self._limits(bucket, factor)]
+            )
 
     @contextmanager
     def renaming(self, bucket: Bucket) -> Iterator[None]:
@@ -202,18 +206,21 @@ class Quotas:
                 stack.enter_context(self._share(limit, None, renames=1))
             yield
 
-    def _limits(self, bucket: Bucket) -> Iterator[_Limit]:
+    def _limits(self, bucket: Bucket, factor: int = 1) -> Iterator[_Limit]:
+        """`factor` multiplies each quota."""
         if bucket.quotas.value is not None:
-            check = partial(check_growth, bucket)
-            yield _Limit(bucket.id.hex(), [bucket.id], bucket.quotas.value[0], check)
+            size_max = bucket.quotas.value[0]
+            check = partial(check_growth, bucket, factor=factor)
+            yield _Limit(bucket.id.hex(), [bucket.id], size_max and size_max * factor, check)
         if (account_id := bucket.documents.get(CREATOR)) is None:
             return
         view = self._tables.durable()
         account = account_row(view, row_name(account_id))
         if account is not None and account.id == account_id and account.quota is not None:
             buckets = created_buckets(view, account)
-            check = partial(check_total, account.quota, partial(_advice, account, bucket))
-            yield _Limit(account_id, buckets, account.quota, check)
+            size_max = account.quota * factor
+            check = partial(check_total, size_max, partial(_advice, account, bucket))
+            yield _Limit(account_id, buckets, size_max, check)
 
     @contextmanager
     def _share(

@@ -3,23 +3,33 @@
 from __future__ import annotations
 
 from itertools import takewhile
+from typing import Any, Final
 
-from garage_lite.core.errors import CallerError, NotAllowedHere, PreconditionFailed
+from garage_lite.core.crdt import LwwMap
+from garage_lite.core.errors import CallerError, NotAllowedHere, PreconditionFailed, QuotaExceeded
+from garage_lite.core.model.authors import NODE
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.file_dates import with_file_date
+from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.store.copy import Copies, CopyRequest, CopySource
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_plan import (
-    ORIGINAL_SINCE,
-    RESTORED_FROM,
-    check_versioning,
-    restored_acl,
-)
+from garage_lite.core.store.restore_checks import check_versioning
+from garage_lite.core.store.restore_plan import restored_acl
 from garage_lite.core.store.versions.scan import START, page_after
+from garage_lite.core.store.versions.timeline import ORIGIN, ORIGINAL_SINCE, RESTORED_FROM, Origin
+from garage_lite.core.text.coded import coded
+
+QUOTA_FACTOR: Final = 2
+"""Damage may have filled a quota, and undoing it adds at most as much again."""
+NO_ROOM: Final = coded(
+    "restore.quota",
+    "The quota leaves no room for its copy. Ask the administrator to raise the quota, and restore"
+    " again.",
+)
 
 
 def check_copyable(source: ObjectVersion) -> None:
@@ -36,32 +46,47 @@ async def copy_to_current(
     bucket: Bucket,
     key: bytes,
     source: ObjectVersion,
-    original_key: bytes | None = None,
+    target: bytes | None = None,
+    *,
+    origin: Origin | None = None,
+    is_original: bool = False,
 ) -> None:
-    """Add a copy of a version as the current one, with its headers, tags, ACL and encryption.
+    """Make a copy of a version current, with its headers, tags, ACL and encryption.
 
-    With `original_key`, the copy gets that key and the file's date, and may exceed a quota.
+    With `is_original`, the copy shows the file's date. Then, and where locks may keep the owner
+    from freeing space, it may take the bucket to QUOTA_FACTOR times its quota.
     """
-    target, dated = original_key or key, with_file_date(source.headers, source.mtime_ms)
+    target = target or key
+    may_exceed_quota = is_original or may_hold_locks(bucket)
+    attributes: LwwMap[Any] = LwwMap()
+    if origin is not None:
+        attributes = attributes.set(ORIGIN, list(origin), 0)
+    if target != key:
+        attributes = attributes.set(ORIGINAL_SINCE, source.mtime_ms, 0)
     check_versioning(bucket)
     check_copyable(source)
     request = CopyRequest(
         CopySource(bucket.id, key, source.version_id, authorize=None),
         bucket,
         target,
-        headers=dated if original_key else source.headers,
+        headers=with_file_date(source.headers, source.mtime_ms) if is_original else source.headers,
         acl=restored_acl(bucket, source),
         sse_s3=source.meta.encryption is not None,
         any_size=True,
         is_restore=True,
-        ignores_quota=bool(original_key),
+        quota_factor=QUOTA_FACTOR if may_exceed_quota else 1,
+        attributes=attributes,
+        writer=NODE,
     )
-    copy, _ = await copies.copy_object(request)
-    place = bucket.id, target, copy.version_id
+    try:
+        copy, _ = await copies.copy_object(request)
+    except QuotaExceeded as error:
+        if may_exceed_quota:  # The usual advice, to empty the bin, would destroy the source.
+            raise QuotaExceeded(NO_ROOM) from error
+        raise
     if copy.etag_text != source.etag_text:
+        place = bucket.id, target, copy.version_id
         await objects.set_attribute(*place, RESTORED_FROM, source.timestamp.text)
-    if target != key:
-        await objects.set_attribute(*place, ORIGINAL_SINCE, source.mtime_ms)
 
 
 def marker_removal(key: bytes, version_id: str) -> DeleteKey:

@@ -11,15 +11,24 @@ from typing import TYPE_CHECKING, Final, cast
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
+from garage_lite.core.records import unpack
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.bucket_jobs import BucketReport
+from garage_lite.core.workers.restore_progress import Phase, RestoreProgress
 from garage_lite.services.backup.api.operations import BACKUPS, RESTORE_KIND
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.caches import with_sound_cache
 from garage_lite.services.backup.schedule.destinations import import_in_thread
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.handlers.bucket_restore import cancel_job, job_json, tally_json
+from garage_lite.web.admin.handlers.bucket_restore import (
+    cancel_job,
+    details_json,
+    job_json,
+    tally_json,
+    undo_author,
+    utc_offset_ms,
+)
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -187,7 +196,18 @@ async def _start(
 
     folder = request.get("newFolder")
     options = bool(request.get("history")), bool(request.get("keepReplaced")), folder
-    files = FileRequest(address, to_ms, source, key or prefix or "", bool(key), overwrite, *options)
+    files = FileRequest(
+        address,
+        to_ms,
+        source,
+        key or prefix or "",
+        bool(key),
+        overwrite,
+        *options,
+        author=undo_author(context, request),
+        includes_suspect=bool(request.get("includeSuspect")),
+        utc_offset_ms=utc_offset_ms(request),
+    )
     files.check(context.catalog, bucket)
     jobs = await context.bucket_jobs.get()
     job = NodeFileRestore(backups, jobs.services, bucket.id, files, preview)
@@ -220,6 +240,8 @@ async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRe
     address, to_ms = report.request["destination"], report.request.get("to_ms")
     if report.can_continue and context.services.require(BACKUPS).record.find(address):
         status["state"], status["error"] = "running", None  # The node is starting.
+    generations = position.get("undo_generations") or position.get("generations", ())
+    stored_progress = position.get("progress", {"phase": Phase.BACKUP})
     shown: BackupRestore = {
         **status,
         "restored": tally_json(report, "restored"),
@@ -238,7 +260,8 @@ async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRe
         "prefix": report.request["prefix"],
         "to": None if to_ms is None else format_date(to_ms),
         "newFolder": report.request.get("new_folder"),
-        "generations": [format_date(each) for each in position.get("generations", ())],
+        "generations": [format_date(each) for each in generations],
+        **details_json(report, job.scan if job else unpack(RestoreProgress, stored_progress)),
     }
     if "notSent" not in report.tallies:
         del shown["notSent"]

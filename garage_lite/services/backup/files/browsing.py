@@ -17,7 +17,7 @@ from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.store.restore_plan import RestorePoint
+from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.services.backup.files.copied_rows import CopiedRows
 from garage_lite.services.backup.files.export_source import (
     WHERE,
@@ -99,13 +99,12 @@ async def list_past(
     repository: Repository, at_ms: int, name: str, prefix: bytes, start: bytes
 ) -> Page:
     """Like `list_folder`, for any time. Each page reads the rows of all subfolders."""
-    read = partial(
-        backup_source, repository, name=name, keys=ClusterKeys(), prefix=prefix, with_data=False
-    )
+    read = partial(backup_source, repository, name=name, keys=ClusterKeys())
     point = RestorePoint(prefix, at_ms, originals=True)
     async with past_source(read, generations_around(repository.root, at_ms, name), point) as source:
         warnings = [*source.doubts.values(), *source.bucket.warnings]
         page = Page(source.bucket.id, damage=source.lost_objects, warnings=warnings)
+        await source.index_rows()
         await _fill(page, source.first_row, prefix, start)
     return page
 

@@ -7,7 +7,7 @@ collected first, and each chunk that has one of them is read once.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from typing import Final
 
 from garage_lite.core.disk.lsm.salvage import Gap
@@ -29,6 +29,7 @@ from garage_lite.services.backup.repository.tables import Chunk, Manifest, Row
 from garage_lite.services.backup.restore.salvage import LostRows, chunks_between, readable_chunks
 
 _BATCH_ROWS: Final = 256
+_WANT: Final = "INSERT OR IGNORE INTO wanted VALUES (?)"
 _DATA_TABLES: Final = {
     VersionKind.INLINE: Table.INLINE,
     VersionKind.MULTIPART: Table.PART_LIST,
@@ -95,7 +96,7 @@ class CopiedRows:
     async def add(self, rows: Sequence[Row]) -> None:
         """Store rows, and have `copy_data` copy those that they lead to."""
         await self._insert(rows)
-        await self._scratch.for_each("INSERT OR IGNORE INTO wanted VALUES (?)", _leads_to(rows))
+        await self._scratch.for_each(_WANT, _leads_to(rows))
 
     async def copy(self, start: bytes, end: bytes) -> None:
         """Copy the rows of one table from `start` up to `end`."""
@@ -105,6 +106,12 @@ class CopiedRows:
             async for rows, lost in batches:
                 self.lost += [lost] if lost else []
                 await self.add([row for row in rows if start <= row[0] < end])
+
+    async def want_only(self, batches: AsyncIterator[Sequence[Row]]) -> None:
+        """Have `copy_data` copy only the rows that these versions lead to."""
+        await self._scratch.query("DELETE FROM wanted")
+        async for rows in batches:
+            await self._scratch.for_each(_WANT, _leads_to(rows))
 
     async def copy_data(self) -> None:
         """Copy the rows that lead to the data of the versions that were added."""

@@ -38,7 +38,7 @@ from garage_lite.services.backup.repository.keys import SEGMENT_BYTES
 from garage_lite.services.backup.repository.pack import Entry as PackEntry
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.scratch import open_scratch
-from garage_lite.services.backup.repository.tables import read_manifest
+from garage_lite.services.backup.repository.tables import Row, read_manifest
 from garage_lite.services.backup.sources.settings import saved_files
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import Rows, StoredSource, find_bucket
@@ -90,6 +90,12 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
         """Return a version that has been listed. This blocks."""
         row = rowkeys.object_row(rowkeys.object_prefix(self.bucket.id, key), stamp)
         return ObjectVersion.decode(stamp, self._rows.get(row) or b"")
+
+    async def load_data(self, versions: AsyncIterator[Sequence[Row]]) -> None:
+        """Make the content of some versions readable, in a source that was opened without data."""
+        if isinstance(self._rows, CopiedRows) and not self._is_checkpoint:
+            await self._rows.want_only(versions)
+            await self._rows.copy_data()
 
     def _locate(self, block: BlockHash) -> tuple[BlockHash]:
         return (block,)

@@ -64,10 +64,7 @@ class NodeFileRestore(FileRestoreJob):
         self = cls(backups, services, BucketId(bytes.fromhex(report.bucket_id)), request)
         self.position = unpack(Position, report.position)
         began = Confirmation(created_ms=report.started_ms, created_clock=report.started_ms * 1000)
-        now_us, stored = services.clock.monotonic_us(), self.position.confirmed or began
-        self.confirmed = replace(stored, was_interrupted=True, launched_us=now_us)
-        self.position.confirmed = self.confirmed
-        self.take_over(report)
+        self.position.confirmed = self.take_over(report, self.position.confirmed or began)
         return self
 
     @property
@@ -85,7 +82,7 @@ class NodeFileRestore(FileRestoreJob):
         return max(self.amounts.size, self._meter.last.size)
 
     def _now_s(self) -> float:
-        return self._services.clock.monotonic_us() / 1e6
+        return self.services.clock.monotonic_us() / 1e6
 
     def _note_waiting(self, cause: str) -> None:
         if cause and not self.waiting_for:

@@ -9,7 +9,7 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.records import stored
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.files.displaced import protects_a_part
+from garage_lite.core.store.files.readers import protects_a_part
 from garage_lite.core.text.coded import coded
 
 
@@ -26,6 +26,10 @@ class FileRequest(NamedTuple):
     keeps_replaced: bool = False
     new_folder: str | None = None
     """`RestoreFromBackupRequest` explains these three."""
+    author: str | None = None
+    includes_suspect: bool = False
+    """See `RestorePoint`."""
+    utc_offset_ms: int = 0
 
     @property
     def takes_changed(self) -> bool:
@@ -42,12 +46,22 @@ class FileRequest(NamedTuple):
             raise InvalidArgument(coded("restore.long", "Its name would be too long there."))
         return new
 
+    def _suits_undo(self, target: Bucket) -> bool:
+        is_own_bucket = self.bucket == target.id.hex()
+        return is_own_bucket and self.history and self.keeps_replaced and not self.is_one_key
+
     def check(self, catalog: CatalogCache, target: Bucket) -> None:
         """Raise InvalidArgument unless the options suit each other and the bucket."""
         name = self.new_folder
         if self.overwrite + self.keeps_replaced + (name is not None) > 1:
             problem = coded(
                 "restore.modes", "Give only one of overwrite, keepReplaced and newFolder."
+            )
+        elif self.author is not None and not self._suits_undo(target):
+            problem = coded(
+                "restore.undo_options",
+                "An Undo needs history and keepReplaced, no key, and the ID of the receiving bucket"
+                " as its source.",
             )
         elif self.keeps_replaced and target.versioning.value != Versioning.ENABLED:
             problem = coded("restore.no_versions", "The bucket would not keep what is replaced.")

@@ -7,14 +7,16 @@ expire it again at once. What was written or deleted after the confirmation stay
 
 An object that exists but lacks blocks first gets those back, and so stays as it is. It is written
 again only if that does not help.
+
+An Undo first brings back what the bucket's own versions have, because those are the newer losses.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager, aclosing, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -31,6 +33,8 @@ from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model import tags
 from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PRIVATE, with_acl
+from garage_lite.core.model.authors import NODE, recorded_in
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.confirmation import LATER, Confirmation
 from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.file_paths import key_text
@@ -38,21 +42,43 @@ from garage_lite.core.model.former_names import renamed_ms
 from garage_lite.core.model.objects import Checksum, ObjectVersion
 from garage_lite.core.ports import Buffer
 from garage_lite.core.records import pack
-from garage_lite.core.store.files.displaced import keep_moved_file
+from garage_lite.core.store.files.readers import check_readers
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.keyring.keys import ClusterKeys
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker
 from garage_lite.core.store.objects.checksums import DigestSpec
 from garage_lite.core.store.objects.presence import absent_blocks, has_content
 from garage_lite.core.store.objects.reader import RowsGone
 from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
-from garage_lite.core.store.restore_plan import RestorePoint, RestoreWarning, check_versioning
+from garage_lite.core.store.restore_checks import (
+    RestorePoint,
+    RestoreWarning,
+    check_versioning,
+    history_start_ms,
+)
+from garage_lite.core.store.restore_plan import GoingBack, Missed, Placement, Rules
+from garage_lite.core.store.undo_plan import Reach, Undo
+from garage_lite.core.store.versions.placing import Place, Placer
+from garage_lite.core.store.versions.recovery import NO_ROOM
+from garage_lite.core.store.versions.scan import START, page_after
+from garage_lite.core.store.versions.timeline import NEVER_MS, ORIGIN, origin_for_copy
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
-from garage_lite.core.workers.bucket_restore import ADMINISTRATOR
+from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreScan
+from garage_lite.core.workers.restore_progress import (
+    Phase,
+    RestoreProgress,
+    announce_undo,
+    count_restored,
+    new_undo,
+    settle_alerts,
+)
+from garage_lite.services.backup.files.chosen import Chosen, ChosenSource, OwnBucket, in_place
 from garage_lite.services.backup.files.export_source import BackupExportSource, backup_source
-from garage_lite.services.backup.files.past import PastSource, generations_around, past_source
+from garage_lite.services.backup.files.past import generations_around, past_source
 from garage_lite.services.backup.files.request import FileRequest
+from garage_lite.services.backup.files.undo import generations_since, undo_source
 from garage_lite.services.backup.generations import choose, format_utc
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
@@ -69,7 +95,7 @@ from garage_lite.services.export.source import (
     prefetched_bytes,
 )
 
-Source = BackupExportSource | PastSource
+Source = BackupExportSource | ChosenSource
 _CONCURRENT_OBJECTS: Final = 4
 _ATTEMPTS: Final = 5
 _REPAIR_BLOCKS: Final = 768
@@ -129,6 +155,12 @@ class Position:
     """Version 0.4.0 stored only the time of the start."""
     generations: list[int] = field(default_factory=list)
     """With `history`, the times of the generations."""
+    progress: RestoreProgress | None = None
+    undo_generations: list[int] = field(default_factory=list)
+    """An Undo has these two. Given `generations`, an older release would go on by going back in
+    time."""
+    has_backup_days: bool = False
+    """Whether the days of `progress` include those of the generations."""
 
     def is_done(self, key: bytes) -> bool:
         is_begun = self.after is not None and key.hex() <= self.after
@@ -161,13 +193,42 @@ class FileRestoreJob(BucketJob):
         self.skipped: list[str] = []
         """A line for each object that was not restored, until `_save_skipped` takes them."""
         for action in ("restored", "kept", "notSent"):
-            self._tally(action)
+            self.tally(action)
+        self._scanning = RestoreProgress(Phase.BACKUP)
+        self._room: int | None = None
+        """For a preview, the bytes that its quota leaves."""
+
+    @property
+    def scan(self) -> RestoreProgress:
+        return self.position.progress or self._scanning
+
+    @property
+    def _target(self) -> Bucket:
+        return self.services.catalog.bucket_by_id(self.bucket)
+
+    @property
+    def _point(self) -> RestorePoint:
+        request = self.request
+        return RestorePoint(
+            request.prefix.encode(),
+            self.position.made_ms or 0,
+            keeps_new=request.keeps_replaced,
+            originals=True,
+            author=request.author,
+            includes_suspect=request.includes_suspect,
+        )
+
+    def _rules(self) -> Rules:
+        if (facts := self.scan.facts) is None:
+            return GoingBack(self._point)
+        start_ms = history_start_ms(self._target, facts.now_ms)
+        return Undo(self._point, facts, Reach(start_ms, counted_ms=range(start_ms, NEVER_MS)))
 
     def progress(self) -> str:
         return f"{format_count(self.report.examined, 'object')} examined"
 
     def summary(self) -> str:
-        return f"{self._tally('restored').count} restored, {self._tally('kept').count} kept"
+        return f"{self.tally('restored').count} restored, {self.tally('kept').count} kept"
 
     @property
     def amounts(self) -> Progress:
@@ -184,7 +245,14 @@ class FileRestoreJob(BucketJob):
         position, root, request = self.position, repository.root, self.request
         address = request.destination
         if position.made_ms is None:
-            if request.history and request.to_ms is not None:
+            if request.author is not None and request.to_ms is not None:
+                since = generations_since(root, request.to_ms, self._target)
+                position.undo_generations = [each.summary.made_ms for each in since]
+                position.progress = new_undo(
+                    self, self._target, request.author, request.utc_offset_ms
+                )
+                position.made_ms = request.to_ms
+            elif request.history and request.to_ms is not None:
                 around = generations_around(root, request.to_ms, request.bucket)
                 position.generations = [each.summary.made_ms for each in around]
                 position.made_ms = request.to_ms
@@ -197,7 +265,7 @@ class FileRestoreJob(BucketJob):
                 f"{address} now holds another backup. Connect the disk that was there before."
             )
         held = {each.summary.made_ms: each for each in reversed(root.generations)}
-        wanted = position.generations or [position.made_ms]
+        wanted = position.undo_generations or position.generations or [position.made_ms]
         for made_ms in set(wanted) - set(held):
             raise BackupFailed(
                 f"{address} no longer has the generation from {format_utc(made_ms)}, with which"
@@ -205,31 +273,81 @@ class FileRestoreJob(BucketJob):
             )
         return [held[each] for each in wanted]
 
-    def _source(self, repository: Repository) -> AbstractAsyncContextManager[Source]:
+    @asynccontextmanager
+    async def _source(self, repository: Repository) -> AsyncIterator[Source]:
         request, position, generations = self.request, self.position, self._generations(repository)
-        prefix, made_ms = request.prefix.encode(), position.made_ms or 0
+        rules = self._rules()
         read = partial(
             backup_source,
             repository,
             name=request.bucket,
             keys=ClusterKeys(),
-            prefix=prefix,
             is_one_key=request.is_one_key,
-            with_data=not self.is_preview,
         )
-        if generations[0].summary.made_ms != made_ms:
-            point = RestorePoint(prefix, made_ms, originals=not request.is_one_key)
-            return past_source(read, generations, point)
-        first = min(position.unfinished, default=position.after)
-        return read(generations[0], after=None if first is None else bytes.fromhex(first))
+        own = OwnBucket(self._target, self._own_pages, self._count_read)
+        opening: AbstractAsyncContextManager[Source]
+        if isinstance(rules, Undo):
+            await self._undo_from_versions(rules)
+            opening = undo_source(read, generations, rules, own)
+        elif request.history and not request.is_one_key:
+            opening = past_source(read, generations, rules.point, own)
+        elif generations[0].summary.made_ms != position.made_ms:
+            opening = past_source(read, generations, rules.point._replace(originals=False))
+        else:
+            first = min(position.unfinished, default=position.after)
+            after = None if first is None else bytes.fromhex(first)
+            opening = read(
+                generations[0],
+                prefix=rules.point.prefix,
+                after=after,
+                with_data=not self.is_preview,
+            )
+        async with opening as source:
+            if isinstance(source, ChosenSource):
+                await self._prepare(source)
+            yield source
+
+    async def _undo_from_versions(self, undo: Undo) -> None:
+        if self.scan.phase is Phase.BACKUP:
+            return
+        await announce_undo(self, undo.point)
+        files = Files(self.services, ADMINISTRATOR, self._target)
+        await RestoreScan(self, files, undo, self.scan).run()
+        self.report.tallies.pop(Missed.GONE, None)  # The backup may have them.
+        self.scan.begin(Phase.BACKUP)
+        self.scan.scanned = self.scan.expected = 0
+
+    async def _own_pages(self) -> AsyncIterator[Sequence[VersionEntry]]:
+        marker: VersionListMarker | None = START
+        while marker is not None:
+            read = partial(page_after, self.services.listing, self.bucket, marker)
+            page = await self.step(read, _ATTEMPTS)
+            self._count_read(page.entries)
+            yield page.entries
+            marker = page.next
+
+    def _count_read(self, versions: Sequence[VersionEntry]) -> None:
+        self.scan.scanned += sum(each.is_latest for each in versions)
+
+    async def _prepare(self, source: ChosenSource) -> None:
+        for code, text in source.doubts.items():
+            self._warn(code, [text])
+        self.report.tallies |= source.missed
+        if source.days and not self.position.has_backup_days:
+            self.scan.add_days(source.days)
+            self.position.has_backup_days = True
+        if not self.is_preview:
+            await source.load_data()
+        elif not self.request.overwrite:
+            self._room = min(
+                await self.services.objects.storage.quotas.room(self._target), default=None
+            )
 
     async def run(self) -> None:
         """Continue from the position."""
         request = self.request
         try:
             async with self._open_backup() as repository, self._source(repository) as source:
-                for code, text in source.doubts.items() if isinstance(source, PastSource) else ():
-                    self._warn(code, [text])
                 self._warn("damaged", source.lost_objects)
                 self._warn("incomplete", [*source.bucket.damage, *source.bucket.warnings])
                 await self._restore_all(source)
@@ -240,7 +358,8 @@ class FileRestoreJob(BucketJob):
                 "A part of the backup's list of objects can't be read. Everything else was"
                 " examined. An earlier generation may have the rest."
             )
-        if self.report.examined or self.is_preview:
+        await settle_alerts(self, self._point, self.scan)
+        if self.report.examined or self.is_preview or request.author is not None:
             return
         if request.is_one_key:
             raise InvalidArgument(f"This generation has no object with the key {request.prefix}.")
@@ -295,7 +414,7 @@ class FileRestoreJob(BucketJob):
         async def compare() -> None:
             while unseen:
                 entry = unseen.popleft()
-                current = await self._step(partial(self._examine, entry.key, absent), _ATTEMPTS)
+                current = await self.step(partial(self._examine, entry.key, absent), _ATTEMPTS)
                 is_same = current is not None and current.etag_text == entry.version.etag_text
                 if current is None or (self.request.takes_changed and not is_same):
                     needed.extend([entry] if prefetched_bytes(entry.version) else [])
@@ -323,14 +442,14 @@ class FileRestoreJob(BucketJob):
 
     async def _current(self, key: bytes) -> ObjectVersion | None:
         with suppress(NoSuchKey):
-            return await self._services.objects.head(self.bucket, key)
+            return await self.services.objects.head(self.bucket, key)
         return None
 
     async def _examine(self, key: bytes, absent: list[BlockHash]) -> ObjectVersion | None:
         """Return the current version, and add the blocks that it lacks to those to repair."""
         if (current := await self._current(key)) is None:
             return None
-        storage, request = self._services.objects.storage, self.request
+        storage, request = self.services.objects.storage, self.request
         verify = request.overwrite or (request.is_one_key and request.takes_changed)
         try:
             async for blocks in absent_blocks(storage, self.bucket, current, verify=verify):
@@ -348,88 +467,151 @@ class FileRestoreJob(BucketJob):
         self.on_progress(self.amounts)
 
     async def _restore(self, source: Source, entry: Entry | DamagedEntry) -> None:
-        """Restore one object, or report why not. Raises the errors that would recur for all."""
         if isinstance(entry, DamagedEntry):
-            return self._fail(entry.key, entry.reason)
+            self._fail(entry.key, entry.reason)
+        elif isinstance(source, ChosenSource):
+            is_taken = False
+            async for chosen in source.all_for(entry.key):
+                is_taken |= await self._restore_version(source, chosen, is_taken)
+        else:
+            chosen = Chosen(entry, in_place(entry), self.position.made_ms or 0)
+            await self._restore_version(source, chosen, is_taken=False)
+
+    async def _restore_version(self, source: Source, chosen: Chosen, is_taken: bool) -> bool:
+        """Return whether it restores the version. Raises the errors that would recur for all."""
+        entry, clock = chosen.entry, self.services.clock
+        is_later = partial(self.confirmed.is_before, clock=clock)
+        placer = Placer(self.services.objects, self._rules(), is_later)
         try:
-            await self._step(lambda: self._copy(source, entry, entry.key), _ATTEMPTS)
+            async with placer.holding(self._target, entry.key):
+                copy = partial(self._copy, source, chosen, entry.key, placer, is_taken)
+                return await self.step(copy, _ATTEMPTS)
         except (PreconditionFailed, NoSuchKey):
-            if (now := await self._current(entry.key)) and now.etag == entry.version.etag:
-                self.report.unchanged += 1  # `keep_moved_file` can come first.
-            else:
-                self._fail(entry.key, "a client changed it during the restore")
-        except (NoSuchBucket, QuotaExceeded):
+            self._fail(entry.key, "a client changed it during the restore")
+        except NoSuchBucket:
             raise
+        except QuotaExceeded:
+            if not self.request.history:
+                raise
+            self._fail(entry.key, NO_ROOM)
         except CallerError as error:
             self._fail(entry.key, error.message)
         except NotSent as error:
             self.report.failed += 1
-            self._tally("notSent").add(entry.key, entry.version.size)
+            self.tally("notSent").add(entry.key, entry.version.size)
             self.skipped.append(f"{key_text(entry.key)}: {error}")
         except Unreadable as error:
             self._fail(entry.key, str(error))
+        return False
 
-    def _is_state_of_then(
-        self, source: Source, newest: ObjectVersion, saved: ObjectVersion
-    ) -> bool:
+    def _is_state_of_then(self, source: Source, newest: ObjectVersion, chosen: Chosen) -> bool:
         """Return whether the key was last changed after the backup, but before the chosen time."""
-        is_own = isinstance(source, PastSource) and source.bucket.id == self.bucket
+        is_own = isinstance(source, ChosenSource) and source.bucket.id == self.bucket
         changed_ms = max(newest.mtime_ms, renamed_ms(newest.attributes))
-        return is_own and saved.mtime_ms < changed_ms <= (self.request.to_ms or 0)
-
-    async def _copy(self, source: Source, entry: Entry, key: bytes) -> None:
-        services, request, saved = self._services, self.request, entry.version
-        newest = await services.objects.newest(self.bucket, key)
-        current = newest if newest and newest.has_data else None
-        is_same, was_damaged = (
-            bool(current and current.etag_text == saved.etag_text),
-            key in self._damaged,
+        to_ms = self.request.to_ms or 0
+        return (
+            is_own
+            and chosen.made_ms <= to_ms
+            and chosen.entry.version.mtime_ms < changed_ms <= to_ms
         )
-        storage = services.objects.storage
-        is_whole = not (current and was_damaged) or await has_content(storage, self.bucket, current)
+
+    async def _copy(
+        self, source: Source, chosen: Chosen, key: bytes, placer: Placer, is_taken: bool
+    ) -> bool:
+        """Compare a version with what the key holds, and restore it if the request says so."""
+        objects, request, saved = self.services.objects, self.request, chosen.entry.version
+        newest = await objects.newest(self.bucket, key)
+        current = newest if newest and newest.has_data else None
+        is_same = current is not None and current.etag_text == saved.etag_text
+        was_damaged = key in self._damaged
+        is_whole = not (current and was_damaged) or await has_content(
+            objects.storage, self.bucket, current
+        )
         if is_same and is_whole and was_damaged:
-            return self._tally("restored").add(key, saved.size)
-        if newest and is_whole and (is_same or self._is_state_of_then(source, newest, saved)):
+            self.tally("restored").add(key, saved.size)
+            return True
+        if newest and is_whole and (is_same or self._is_state_of_then(source, newest, chosen)):
             self.report.unchanged += newest.has_data
-            return
-        if request.new_folder and key == entry.key and not is_same:
-            return await self._copy(source, entry, request.in_new_folder(key))
-        if newest and not is_same and self.confirmed.is_before(newest, services.clock):
+            self.scan.files_back += is_same and saved.size > 0
+            return False
+        if request.new_folder and key == chosen.entry.key and not is_same:
+            return await self._copy(source, chosen, request.in_new_folder(key), placer, is_taken)
+        if current is None and chosen.wanted.only_if_overwritten:
+            place = Place(Placement.STAYS, key, newest)
+        elif is_same or (current is None and not is_taken):
+            place = Place(Placement.FREE, key, newest)
+        elif request.keeps_replaced or (request.overwrite and request.history):
+            wanted = chosen.wanted if source.bucket.id == self.bucket else in_place(chosen.entry)
+            place = await placer.find(self._target, wanted, saved, is_taken=is_taken)
+        elif request.overwrite:
+            place = Place(Placement.REPLACE, key, newest)
+        elif not (is_whole or self._is_changed_since(newest, saved)):
+            raise Unreadable(_DIFFERS)
+        else:
+            self._keep(key, newest or saved, is_later=self._is_changed_since(newest, saved))
+            return False
+        return await self._put_back(source, chosen, place)
+
+    def _is_changed_since(self, newest: ObjectVersion | None, saved: ObjectVersion) -> bool:
+        if newest is None or (newest.has_data and newest.etag_text == saved.etag_text):
+            return False
+        return self.confirmed.is_before(newest, self.services.clock)
+
+    def _keep(self, key: bytes, kept: ObjectVersion, *, is_later: bool) -> None:
+        self.tally("kept").add(key, kept.size)
+        if is_later:
             self._warn("later", [_KEPT])
             self.skipped.append(f"{key_text(key)}: {LATER}")
-            return self._tally("kept").add(key, newest.size)
-        is_doubtful, replaces = source.may_be_outdated(entry), current is not None and not is_same
-        if current and replaces and not (request.overwrite or request.keeps_replaced):
-            if not is_whole:
-                raise Unreadable(_DIFFERS)
-            return self._tally("kept").add(key, current.size)
-        if is_doubtful and replaces:
-            raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
-        await self._write(source, entry, key, current)
-        if not (request.history and key.endswith(b"/")):  # People count only files.
-            self._count_restored(key, saved.size, replaces=replaces)
-        if is_doubtful:
-            self.skipped.append(f"{key_text(key)}: restored, but it may be out of date or deleted")
 
-    async def _write(
-        self, source: Source, entry: Entry, key: bytes, current: ObjectVersion | None
-    ) -> None:
-        services, saved = self._services, entry.version
+    async def _put_back(self, source: Source, chosen: Chosen, place: Place) -> bool:
+        entry, wanted, saved = chosen.entry, chosen.wanted, chosen.entry.version
+        if not place.needs_write:
+            self.report.unchanged += 1
+            self.scan.files_back += place.placement is Placement.IS_BACK and saved.size > 0
+            return False
+        if wanted.is_suspect:
+            self.tally(Missed.SUSPECT).add(wanted.path, saved.size)
+            return False
+        if self._is_changed_since(place.newest, saved) or self.is_after_confirmation(
+            wanted.lost_ms
+        ):
+            self._keep(place.key, place.newest or saved, is_later=True)
+            return False
+        is_doubtful = source.may_be_outdated(entry)
+        if is_doubtful and place.placement is Placement.REPLACE:
+            raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
+        check_readers(self.services, self._target, wanted, saved, place.key)
+        await self._write(source, chosen, place)
+        if not (self.request.history and place.key.endswith(b"/")):  # People count only files.
+            count_restored(self, self.scan, wanted, place)
+        if is_doubtful:
+            self.skipped.append(
+                f"{key_text(place.key)}: restored, but it may be out of date or deleted"
+            )
+        return True
+
+    async def _write(self, source: Source, chosen: Chosen, place: Place) -> None:
+        services, entry, saved = self.services, chosen.entry, chosen.entry.version
+        current = place.newest if place.newest and place.newest.has_data else None
         if saved.meta.needs_customer_key:
             raise Unreadable(_SSE_C)
         bucket = await services.catalog.confirmed_bucket(self.bucket)
         if current and self.request.keeps_replaced:
             check_versioning(bucket)
-            if current.size and not self.is_preview:
-                files = Files(services, ADMINISTRATOR, bucket)
-                await keep_moved_file(files, key, current, self.position.made_ms or 0)
+        if self._room is not None:
+            if saved.size > self._room:
+                raise QuotaExceeded
+            self._room -= saved.size
         chunks = (await source.read(entry, False, None)).chunks
         assert isinstance(chunks, AsyncGenerator)
         acl = PRIVATE if saved.attributes.get(ACL_ATTRIBUTE) == PRIVATE else None  # For websites.
         attributes = tags.initial_attributes(tags.from_attributes(saved.attributes))
+        if self.request.history:
+            origin = origin_for_copy(chosen.wanted.version, self._point)
+            attributes = attributes.set(ORIGIN, list(origin), 0)
         request = PutRequest(
             bucket,
-            key,
+            place.key,
             _BackupBody(saved, chunks, partial(self._note_read, entry.key)),
             with_file_date(saved.headers, saved.mtime_ms)
             if self.request.history
@@ -438,6 +620,7 @@ class FileRestoreJob(BucketJob):
             attributes=with_acl(attributes, bucket, acl),
             sse_s3=saved.meta.encryption is not None,
             origin=ImportOrigin(services.clock.now_ms(), (saved.etag, saved.parts)),
+            writer=recorded_in(bucket, NODE),
         )
         async with aclosing(chunks):
             if not self.is_preview:

@@ -6,6 +6,8 @@ from garage_lite.web.admin.api.common import Count, DateTime
 from garage_lite.web.admin.api.objects import (
     BucketJobStatus,
     BucketRestoreTally,
+    RestoreDetails,
+    UndoOptions,
 )
 
 
@@ -76,7 +78,7 @@ class BackupListing(TypedDict, total=False):
     """With `history`, why objects may be missing"""
 
 
-class RestoreFromBackupRequest(TypedDict):
+class RestoreFromBackupRequest(UndoOptions):
     """Garage Lite: the objects to restore from a backup"""
 
     destination: str
@@ -101,7 +103,7 @@ class RestoreFromBackupRequest(TypedDict):
     """Put missing and different objects into a subfolder with this name, and replace nothing"""
 
 
-class BackupRestore(BucketJobStatus):
+class BackupRestore(BucketJobStatus, RestoreDetails):
     """Garage Lite: a restore of objects from a backup, and its progress"""
 
     unchanged: Count

@@ -5,7 +5,20 @@ from typing import Annotated, NotRequired, TypedDict
 from garage_lite.web.admin.api.common import Count, DateTime, Schema
 
 
-class RestoreBucketRequest(TypedDict):
+class UndoOptions(TypedDict):
+    """Garage Lite: what turns a restore into an Undo"""
+
+    by: NotRequired[str | None]
+    """Undo only what this author has deleted or overwritten since `to`, in any folder: the ID of an
+    access key, a slash and that of an account, or `anonymous`. `prefix` then applies only to
+    changes whose author was not recorded"""
+    includeSuspect: NotRequired[bool | None]
+    """True to let an Undo restore what was written during another alert or an earlier Undo"""
+    utcOffsetMinutes: NotRequired[int | None]
+    """The time zone of an Undo's `days`"""
+
+
+class RestoreBucketRequest(UndoOptions):
     """Garage Lite: the keys to restore and the time to restore them to"""
 
     bucketId: str
@@ -17,9 +30,9 @@ class RestoreBucketRequest(TypedDict):
     confirm: NotRequired[bool | None]
     """True to restore; otherwise the job is a preview"""
     keepNew: NotRequired[bool | None]
-    """True to keep the objects that were added since"""
+    """True to keep the objects that were added since, which is the default of an Undo"""
     originals: NotRequired[bool | None]
-    """True to give files the names and dates that they had, even beyond a quota"""
+    """True to give files the paths and dates that they had, using up to twice a quota"""
 
 
 class BucketRestoreWarning(TypedDict):
@@ -76,7 +89,49 @@ class BucketJobStatus(TypedDict):
     generation lacks data, and `damaged` for a key range that can't be read"""
 
 
-class BucketRestore(BucketJobStatus):
+class UndoDay(TypedDict):
+    """Garage Lite: one author's changes of one day whose files are not back"""
+
+    date: str
+    """The day, as YYYY-MM-DD"""
+    since: DateTime
+    """The `to` of an Undo that includes them all"""
+    deleted: Count
+    """Deletions"""
+    replaced: Count
+    """Overwrites"""
+    undecided: Count
+    """Those before `to` that the owner has neither undone nor accepted"""
+
+
+class RestoreDetails(TypedDict, total=False):
+    """Garage Lite: what restores from versions and from backups both report"""
+
+    by: str | None
+    """The author of an Undo's changes"""
+    beside: BucketRestoreTally
+    """Those of `restored` that get a numbered name, because other content stays"""
+    unattributed: BucketRestoreTally
+    """Those of `restored` that an Undo has chosen by folder and time, for lack of an author"""
+    elsewhere: BucketRestoreTally
+    """Objects that do not come back, because they had a path that this restore does not cover"""
+    suspect: BucketRestoreTally
+    """Objects that do not come back, because they may be damaged; see `includeSuspect`"""
+    gone: BucketRestoreTally
+    """Deleted objects of which no version is left"""
+    days: list[UndoDay]
+    """For an Undo, all days of the history, oldest first"""
+    earlier: Count
+    """The sum of their `undecided`"""
+    phase: Annotated[str, Schema(enum=["folder", "bucket", "removing", "backup"])]
+    """`bucket` reads the keys outside the prefix, and `removing` adds delete markers"""
+    scanned: Count
+    """Keys read so far"""
+    expected: Count
+    """A rough total for `scanned`, or 0"""
+
+
+class BucketRestore(BucketJobStatus, RestoreDetails):
     """Garage Lite: a restore or a preview, and its progress"""
 
     prefix: str

@@ -6,14 +6,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.model.authors import is_access_key
+from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.records import unpack
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.purge_plan import PurgeScope
-from garage_lite.core.store.restore_plan import RestorePoint
+from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.text.coded import coded
-from garage_lite.core.workers.bucket_jobs import BucketReport, KeyTally
+from garage_lite.core.workers.bucket_jobs import BucketJobs, BucketReport, KeyTally
 from garage_lite.core.workers.bucket_purge import PurgeJob
 from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreJob
+from garage_lite.core.workers.restore_progress import RestoreProgress
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -34,6 +38,9 @@ if TYPE_CHECKING:
         ListBucketRestoresParameters,
         PurgeBucketWritesRequest,
         RestoreBucketRequest,
+        RestoreDetails,
+        UndoDay,
+        UndoOptions,
     )
 
 
@@ -42,6 +49,7 @@ def _audit_variant(fields: Mapping[str, Any]) -> str | None:
 
 
 _OWN_JOBS: Final = MemberRule(Scope.RESTORE, when_full=True)
+_AUTHOR_CHARS_MAX: Final = 256
 MEMBER_JOBS_MAX: Final = 2
 """One member must not take all places for running jobs."""
 
@@ -56,22 +64,65 @@ async def start_restore(
     context: AdminContext, request: RestoreBucketRequest, by: Principal
 ) -> BucketRestore:
     prefix, confirm = request.get("prefix") or "", bool(request.get("confirm"))
-    options = bool(request.get("keepNew")), bool(request.get("originals"))
-    point = RestorePoint(prefix.encode(), parse_date_ms(request["to"]), *options)
+    author, keeps_new = undo_author(context, request), request.get("keepNew")
+    point = RestorePoint(
+        prefix.encode(),
+        parse_date_ms(request["to"]),
+        keeps_new=author is not None if keeps_new is None else keeps_new,
+        originals=bool(author or request.get("originals")),
+        author=author,
+        includes_suspect=bool(request.get("includeSuspect")),
+    )
     jobs, latest = await context.bucket_jobs.get(), existing_bucket(context, request["bucketId"])
     running = filter(jobs.running, jobs.of(None, RestoreJob.kind))
     if sum(each.request.get("account") == by.id for each in running) >= MEMBER_JOBS_MAX:
         raise bad_request(coded("restore.busy", "Wait until your other restores have ended."))
-    job = RestoreJob(jobs.services, latest, point, preview=not confirm, by=by)
-    return _restore_json(jobs.start(job))
+    job = RestoreJob(
+        jobs.services,
+        latest,
+        point,
+        preview=not confirm,
+        by=by,
+        utc_offset_ms=utc_offset_ms(request),
+    )
+    return _restore_json(jobs, jobs.start(job))
+
+
+def undo_author(context: AdminContext, request: UndoOptions) -> str | None:
+    """A deleted key may be forgotten, so an unknown id is no error."""
+    author = request.get("by")
+    if author is not None and not 0 < len(author) <= _AUTHOR_CHARS_MAX:
+        raise bad_request(coded("restore.author", "Name the access key or account to undo."))
+    if author is not None and is_access_key(author) and not context.catalog.has_had_key(author):
+        _refuse_key_name(context, author)
+    return author
+
+
+def utc_offset_ms(request: UndoOptions) -> int:
+    offset_ms = 60_000 * (request.get("utcOffsetMinutes") or 0)
+    if abs(offset_ms) >= DAY_MS:
+        raise bad_request(coded("restore.zone", "A time zone is less than a day from UTC."))
+    return offset_ms
+
+
+async def continue_bucket_restores(context: AdminContext) -> None:
+    """Start the restores from versions again that were running when the node stopped."""
+    jobs = await context.bucket_jobs.get()
+    for report in [each for each in jobs.of(None, RestoreJob.kind) if each.can_continue]:
+        try:
+            jobs.start(RestoreJob.continuing(jobs.services, report))
+        except (GarageLiteError, ValueError) as error:
+            RestoreJob.log.error("The restore %s can't be continued: %s", report.id, error)
+        report.can_continue = False
 
 
 @reads(ops.ListBucketRestores, members=_OWN_JOBS)
 async def list_restores(
     context: AdminContext, request: ListBucketRestoresParameters
 ) -> list[BucketRestore]:
-    jobs = await job_reports(context, request["bucketId"], RestoreJob.kind)
-    return [_restore_json(job) for job in jobs]
+    reports = await job_reports(context, request["bucketId"], RestoreJob.kind)
+    jobs = await context.bucket_jobs.get()
+    return [_restore_json(jobs, each) for each in reports]
 
 
 @changes(ops.CancelBucketRestore, password=False, members=_OWN_JOBS)
@@ -79,7 +130,8 @@ async def cancel_restore(
     context: AdminContext, request: CancelBucketRestoreRequest
 ) -> BucketRestore:
     missing = "This node has no restore of this bucket with that id."
-    return _restore_json(await cancel_job(context, request, RestoreJob.kind, missing))
+    report = await cancel_job(context, request, RestoreJob.kind, missing)
+    return _restore_json(await context.bucket_jobs.get(), report)
 
 
 @reads(ops.PreviewBucketPurge, post=Body.WHOLE)
@@ -164,18 +216,49 @@ def tally_json(job: BucketReport, action: str) -> BucketRestoreTally:
     return {"objects": tally.count, "bytes": tally.size, "examples": sorted(tally.examples)}
 
 
-def _restore_json(job: BucketReport) -> BucketRestore:
+def details_json(job: BucketReport, progress: RestoreProgress) -> RestoreDetails:
+    days: list[UndoDay] = [
+        {
+            "date": format_date(number * DAY_MS)[:10],
+            "since": format_date(day.since_ms),
+            "deleted": day.deleted,
+            "replaced": day.replaced,
+            "undecided": day.undecided,
+        }
+        for number, day in progress.days
+    ]
+    return {
+        "by": job.request.get("author"),
+        "beside": tally_json(job, "beside"),
+        "unattributed": tally_json(job, "unattributed"),
+        "elsewhere": tally_json(job, "elsewhere"),
+        "suspect": tally_json(job, "suspect"),
+        "gone": tally_json(job, "gone"),
+        "days": days,
+        "earlier": progress.earlier,
+        "phase": progress.phase.value,
+        "scanned": progress.scanned,
+        "expected": progress.expected,
+    }
+
+
+def _restore_json(jobs: BucketJobs, job: BucketReport) -> BucketRestore:
+    running, status = jobs.running(job), job_json(job)
+    position = (running.current_report() if running else job).position
+    if job.can_continue:
+        status["state"], status["error"] = "running", None  # The node is starting.
     return {
         "id": job.id,
         "bucketId": job.bucket_id,
         "preview": job.is_preview,
-        **job_json(job),
+        **status,
         "restored": tally_json(job, "restored"),
         "replaced": tally_json(job, "replaced"),
         "deleted": tally_json(job, "deleted"),
         "prefix": job.request["prefix"],
         "to": format_date(job.request["to_ms"]),
         "unchanged": job.unchanged,
+        **details_json(job, unpack(RestoreProgress, position.get("progress", {}))),
     }
 
 

@@ -15,7 +15,7 @@ from garage_lite.core.store.files.indexed import indexed_usage
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_plan import emptied_ms
+from garage_lite.core.store.restore_checks import emptied_ms
 from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Extent, Phase
 from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.api import ops

@@ -32,6 +32,7 @@ from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.rights import (
+    manages,
     may_create,
     principal_of,
     require_own_key,
@@ -216,13 +217,24 @@ async def _on_bucket(
     return response if rule.whole_response or response is None else await _shown(ctx, bucket)
 
 
+def _may_restore(ctx: RequestContext, bucket: Bucket, request: dict[str, Any]) -> bool:
+    """The job also authorizes each file. Only an owner may undo what somebody else did."""
+    rights, author = rights_of(ctx, bucket), request.get("by")
+    if author is None:
+        return rights.may("s3:PutObject", (request.get("prefix") or "").encode())
+    own_keys = ctx.node.admin.catalog.keys_of(ctx.account_id, deleted=True)
+    is_own = author == rights.principal.author or any(key.id == author for key in own_keys)
+    may_write = any(rights.may("s3:PutObject", each.encode()) for each in rights.folders())
+    return may_write and (is_own or manages(ctx, bucket.id.hex()))
+
+
 async def _on_restores(
     ctx: RequestContext, operation: AdminOperation, fields: dict[str, Any]
 ) -> Any:
     admin, bucket = ctx.node.admin, _visible(ctx, fields.get("bucketId"))
     request = validated_request(operation, fields)
     if operation.name == "RestoreBucket":
-        if not rights_of(ctx, bucket).may("s3:PutObject", (request.get("prefix") or "").encode()):
+        if not _may_restore(ctx, bucket, request):
             raise not_yours()
         return await start_restore(admin, request, principal_of(ctx))
     reports = await job_reports(admin, request["bucketId"], "restore")

@@ -32,13 +32,8 @@ from garage_lite.core.model.tags import Tag
 from garage_lite.core.model.vault import IS_VAULT
 from garage_lite.core.store import copy
 from garage_lite.core.store.multipart.service import CreateUploadRequest
-from garage_lite.core.store.restore_plan import (
-    HistoryReader,
-    RestoreAction,
-    RestorePoint,
-    action_for,
-    may_be_later,
-)
+from garage_lite.core.store.restore_checks import RestorePoint, may_be_later
+from garage_lite.core.store.restore_plan import GoingBack, PlanReader
 from garage_lite.core.store.versions import rename
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused
 from garage_lite.services.transfer.mirror.source import LocalSource
@@ -108,8 +103,9 @@ async def test_a_restore_or_purge_sees_the_original_write(w: World, h: Histories
     assert (after.meta, after.mtime_ms) == (before.meta, before.mtime_ms)
     assert (writer_of(after.attributes), after.attributes.get("acl")) == ("GK1", "private")
     assert after.attributes.get(IMPORTED) is None  # A later import would delete it.
-    (history,) = HistoryReader(before.mtime_ms + 1).feed(entries, is_last=True)
-    assert action_for(history, RestorePoint(b"", before.mtime_ms + 1)) is RestoreAction.KEEP
+    rules = GoingBack(RestorePoint(b"", before.mtime_ms + 1))
+    (plan,) = PlanReader(rules.planner).feed(entries, is_last=True)
+    assert not (plan.wanted or plan.is_added)
     assert not may_be_later(entries[0], before.mtime_ms + 1, now_ms=2**50)
 
 

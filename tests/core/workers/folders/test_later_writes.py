@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.objects.requests import WriteCondition
-from garage_lite.core.store.restore_plan import RestorePoint
+from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.workers.bucket_jobs import BucketJobs, JobServices
 from garage_lite.core.workers.bucket_restore import RestoreJob
 from garage_lite.core.workers.runtime.job_files import JobFiles

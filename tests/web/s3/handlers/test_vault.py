@@ -22,7 +22,7 @@ from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.bucket_settings import MAX_RETENTION
 from garage_lite.core.store.catalog.bucket_rows import bucket_update
 from garage_lite.core.store.objects.lock import changes, vault
-from garage_lite.core.store.restore_plan import RestorePoint, warnings_for
+from garage_lite.core.store.restore_checks import RestorePoint, warnings_for
 from garage_lite.web.s3.auth.lock_headers import LEGAL_HOLD, MODE, UNTIL, parse_date
 from tests.core.workers.expiration import DAY_S, rule
 from tests.support import sigv4

@@ -1,0 +1,168 @@
+"""Works out when each version stopped being current, and who caused that. Pure.
+
+Normally the next version or delete marker of its key says so. A rename can separate a version from
+its successor, and then stores the answer: on the version that it replaces, or on the delete marker
+that it leaves behind. Only versions that still exist are known, so a removed version is as if it
+had never been written.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from garage_lite.core.model.authors import author_of
+from garage_lite.core.model.former_names import (
+    FORMER_NAMES,
+    FormerPath,
+    digest_of,
+    former_paths,
+    path_at,
+    renamed_ms,
+)
+from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
+from garage_lite.core.model.objects import MOVED, MOVED_VERSION, REPLACED_BY_RENAME
+from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.store.restore_checks import RestorePoint
+
+NEVER_MS: Final = 2**62
+ORIGIN: Final = "origin"
+"""The attribute of a restore's copy that holds the fields of its `Origin`."""
+ORIGINAL_SINCE: Final = "original-since"
+"""The date of the source of a copy from another key. Version 0.5.0 has this instead of ORIGIN."""
+RESTORED_FROM: Final = "restored-from"
+"""An attribute of a restored version whose ETag differs from its source's: the source's
+timestamp."""
+
+
+class Change(NamedTuple):
+    at_ms: int
+    by: str | None
+    """None if an older release has not recorded the author."""
+    is_deletion: bool = False
+
+
+class Origin(NamedTuple):
+    """The version of which a restore has made a copy."""
+
+    identity: str
+    key_digest: str
+    written_ms: int
+    written_by: str | None
+    to_ms: int | None
+    """The time that the restore went back to. None for an Undo."""
+
+
+class MovedVersion(NamedTuple):
+    """What a delete marker says about the version that was moved away from its key."""
+
+    written: Change
+    etag: bytes | None
+
+    def is_same_as(self, entry: VersionEntry) -> bool:
+        return entry.mtime_ms == self.written.at_ms and self.etag in (None, entry.etag)
+
+
+def origin_of(entry: VersionEntry) -> Origin | None:
+    fields = entry.attributes.get(ORIGIN)
+    return None if fields is None else Origin(*fields[: len(Origin._fields)])
+
+
+def origin_for_copy(source: VersionEntry, point: RestorePoint) -> Origin:
+    to_ms = None if point.author else point.to_ms
+    written = content_written(source)
+    return Origin(identity_of(source), digest_of(source.key), written.at_ms, written.by, to_ms)
+
+
+def content_written(entry: VersionEntry) -> Change:
+    """Return when and by whom a version was written. A restored copy stands for its source."""
+    if origin := origin_of(entry):
+        return Change(origin.written_ms, origin.written_by)
+    return Change(entry.mtime_ms, author_of(entry.attributes))
+
+
+def identity_of(entry: VersionEntry) -> str:
+    """Return a name for a version that, unlike its id, stays the same when it is renamed."""
+    first = path_at(entry.attributes, entry.key, 0)
+    first_path = first.digest if first else digest_of(entry.key)
+    described = f"{first_path} {entry.mtime_ms} ".encode() + entry.etag
+    return blake2b(described, digest_size=12).hexdigest()
+
+
+def moved_version(marker: VersionEntry) -> MovedVersion | None:
+    dates = marker.attributes.get(MOVED)
+    if not isinstance(dates, list):
+        return None
+    etag, author = marker.attributes.get(MOVED_VERSION) or (None, None)
+    return MovedVersion(Change(dates[0], author), etag)
+
+
+class EndReader:
+    """Follows a listing of versions, in constant memory."""
+
+    def __init__(self) -> None:
+        self._above: VersionEntry | None = None
+        self._end_above: Change | None = None
+
+    def end_of(self, entry: VersionEntry) -> Change | None:
+        """Return what made the next entry an old one, or None if it is current."""
+        end = None
+        if self._above is not None and self._above.key == entry.key:
+            end = _end_of(entry, self._above, self._end_above)
+        self._above, self._end_above = entry, end
+        return end
+
+
+def _end_of(entry: VersionEntry, above: VersionEntry, end_above: Change | None) -> Change:
+    end = _written_over(entry, above)
+    if arrival := _arrival_above(entry, above):
+        end = arrival
+    elif end_above is not None and end_above.at_ms < end.at_ms:
+        # Only a wrong clock dates versions out of order. Two can't have been current at once.
+        end = end._replace(at_ms=end_above.at_ms)
+    renamed = _replaced_by_rename(entry)
+    # A rename's record is outdated if the version became current again, and then got a successor.
+    return renamed if renamed is not None and renamed.at_ms >= end.at_ms else end
+
+
+def _written_over(entry: VersionEntry, above: VersionEntry) -> Change:
+    moved = moved_version(above)
+    if moved is not None and not moved.is_same_as(entry):
+        return moved.written
+    return Change(above.mtime_ms, author_of(above.attributes), is_deletion=above.is_marker)
+
+
+def _arrival_above(entry: VersionEntry, above: VersionEntry) -> Change | None:
+    """If `above` was written under another path, return the rename that brought it to `entry`.
+
+    This decides where the delete marker between two joined files has been removed.
+    """
+    if FORMER_NAMES not in above.attributes.entries:
+        return None
+    own_paths, arrival = _all_paths(entry), None
+    for path in _all_paths(above):
+        since_ms = max(path.since_ms, above.mtime_ms, entry.mtime_ms)
+        for own in own_paths:
+            may_be_same = own.digest == path.digest or not (own.digest and path.digest)
+            if may_be_same and max(since_ms, own.since_ms) <= min(own.until_ms, path.until_ms):
+                return arrival
+        arrival = Change(path.until_ms, path.renamed_by)
+    return None
+
+
+def _all_paths(entry: VersionEntry) -> list[FormerPath]:
+    present = FormerPath(
+        entry.key, renamed_ms(entry.attributes), NEVER_MS, digest=digest_of(entry.key)
+    )
+    return [*former_paths(entry.attributes, entry.key), present]
+
+
+def _replaced_by_rename(entry: VersionEntry) -> Change | None:
+    dated = entry.attributes.entries.get(NONCURRENT_SINCE)
+    if dated is None or dated.value is None:
+        return None
+    signed = entry.attributes.entries.get(REPLACED_BY_RENAME)
+    if signed is None or signed.value is None or signed.timestamp_us < dated.timestamp_us:
+        return Change(dated.value, by=None)  # An older release has stored only the date.
+    at_ms, author = signed.value
+    return Change(at_ms, author)
