@@ -35,6 +35,7 @@ from garage_lite.core.store.versions.timeline import (
     content_written,
     moved_version,
     origin_of,
+    saved_ms,
 )
 
 UNDONE: Final = "undone"
@@ -43,6 +44,8 @@ DAYS_MAX: Final = 366
 """The changes of earlier days are counted with the first of this many."""
 _RENAME_MS: Final = 3_600_000
 """Ransomware may rename a file first, so a day's changes begin with a rename this much earlier."""
+_AFTER_ALERT_MS: Final = 300_000
+"""The last damaged file may be written after the last deletion that an alert has counted."""
 _CONTENTS_MAX: Final = 10_000
 
 
@@ -101,7 +104,11 @@ class Undo(Rules):
     def __init__(self, point: RestorePoint, facts: UndoFacts, reach: Reach) -> None:
         super().__init__(point)
         self.facts, self.reach = facts, reach
-        others = [each for each in facts.alerted if not self._covers(each)]
+        others = [
+            each._replace(until_ms=each.until_ms + _AFTER_ALERT_MS)
+            for each in facts.alerted
+            if not self._covers(each)
+        ]
         self.suspect_periods = [*others, *facts.undone]
 
     def _covers(self, alert: Period) -> bool:
@@ -176,7 +183,11 @@ class _UndoKey(KeyPlanner):
         move = Change(marker.mtime_ms, author_of(marker.attributes))
         if not self._undo.includes(move, marker.key):
             self._keep(moved.etag)
-        elif added and moved.written.at_ms < added.version.mtime_ms:
+        elif (
+            added
+            and moved.written.at_ms < saved_ms(added.version)
+            and not moved.is_same_as(added.version)
+        ):
             self._added = None
 
     def _keep(self, etag: bytes | None) -> None:
@@ -257,7 +268,7 @@ class _UndoKey(KeyPlanner):
             return True  # It may have replaced a version that has expired.
         for period in self._undo.suspect_periods:
             is_victim = is_added and period.covers(loss.change.by, loss.change.at_ms)
-            if period.covers(author, version.mtime_ms) and not is_victim:
+            if period.covers(author, saved_ms(version)) and not is_victim:
                 return True
         return False
 
@@ -274,7 +285,7 @@ class _UndoKey(KeyPlanner):
         lasting = [each for each in names if not _is_temporary(each.path)]
         undone = [each for each in facts.undone if each.covers(change.by, change.at_ms)]
         author = author_of(version.attributes)
-        if not lasting or any(each.covers(author, version.mtime_ms) for each in undone):
+        if not lasting or any(each.covers(author, saved_ms(version)) for each in undone):
             return
         is_undecided = facts.accepted_until_ms < change.at_ms <= self._since_ms and not undone
         day = Day(

@@ -34,6 +34,8 @@ ADDED = dict(f"{folder}/{left}".split("=") for folder, (_, left) in DAMAGE.items
 @pytest.fixture(name="space")
 def drive_space(node):
     with closing(Space(node)) as found:
+        found.other_key = found.new_key("read", "write")
+        found.other_dav = found.drive(key=found.other_key)
         yield found
 
 
@@ -62,17 +64,27 @@ def moment():
 
 
 def play(space, steps, folder=""):
-    """`a>b` renames, `-a` deletes, `a/` makes a folder, and `a=text` writes."""
+    """`a>b` renames, `-a` deletes, `a/` makes a folder, and `a=text` writes. A step that begins
+    with `b:` is that of another device. Return the time of the step `T`."""
+    to = None
     for step in steps.split():
         time.sleep(0.002)
-        if ">" in step:
+        dav, step = (space.other_dav, step[2:]) if step.startswith("b:") else (space.dav, step)
+        if step == "T":
+            to = moment()
+        elif ">" in step:
             old, new = step.split(">")
-            space.dav.ok("MOVE", folder + old, to=folder + new)
+            dav.ok("MOVE", folder + old, to=folder + new)
         elif "=" in step:
             name, text = step.split("=")
-            space.dav.ok("PUT", folder + name, text.encode())
+            dav.ok("PUT", folder + name, text.encode())
         else:
-            space.dav.ok("DELETE" if step[0] == "-" else "MKCOL", folder + step.lstrip("-"))
+            dav.ok("DELETE" if step[0] == "-" else "MKCOL", folder + step.lstrip("-"))
+    return to
+
+
+def listed(space):
+    return ", ".join(f"{key}={text}" for key, text in files(space).items())
 
 
 def files(space):
@@ -120,6 +132,14 @@ def counts(job):
 
 def codes(job):
     return [each["code"] for each in job["warnings"]]
+
+
+def link_to(space, folder):
+    admin = Visitor(space.node)
+    admin.log_in("", PASSWORD)
+    admin.ask(
+        "POST", f"/api/objects/{space.id}/links", {"seconds": 600, "kind": "folder"}, key=folder
+    )
 
 
 def empty_history(space):

@@ -20,6 +20,8 @@ from tests.web.console.restores import (
     ended,
     files,
     go_back,
+    link_to,
+    listed,
     moment,
     play,
 )
@@ -64,6 +66,76 @@ def test_a_file_that_was_dragged_over_another_is_kept_too(space):
     expected = {"b/1.jpg": "a", "b/1 (2).jpg": "b", "b/3.jpg": "c", "b/3 (2).jpg": "d"}
     for _ in range(2):
         assert not go_back(space, to, keepNew=False)["failed"] and files(space) == expected
+
+
+@pytest.mark.parametrize("source", ["versions", pytest.param("backup", marks=medium)])
+def test_a_folder_gets_the_files_that_it_had_and_no_others(space, source, request):
+    disk = request.getfixturevalue("disk") if source == "backup" else None
+    to = play(space, "a/ p/ z/ a/lease=secret p/1=1 p/2=2 p/3=3 z/4=4 z/5=5 T a/lease=redacted")
+    play(space, "a/lease>p/lease p/1>a/1 -a/1 p/2>z/2 z/2=x p/3>z/3 -z/4 z/5>p/5 -p/5")
+    if disk:
+        back_up(space.node, disk)
+        empty_history(space)
+    for confirm in (False, True):
+        job = go_back(space, to, disk, confirm, prefix="p/")
+        assert (counts(job), job["elsewhere"]["examples"]) == ((3, 0, 0), ["p/lease"])
+    assert listed(space) == "p/1=1, p/2=2, p/5=5, p/lease=redacted, z/2=x, z/3=3"
+    assert not go_back(space, to, disk, prefix="a/")["failed"]
+    assert (files(space)["a/lease"], files(space)["p/lease"]) == ("secret", "redacted")
+
+
+@pytest.mark.parametrize(
+    ("steps", "keeps_new", "expected"),
+    [
+        ("a=1 b=2 c=3 T a>b b>c -c", True, "a=1, b=2, c=3"),
+        ("a=1 T a>b -b a=new", True, "a=new, a (2)=1"),
+        ("a=1 T a>b -b a=new", False, "a=1"),
+        ("a=1 T a>b -b a=1", False, "a=1"),
+        ("a.jpg=1 T a.jpg>a.jpg.old", True, "a.jpg.old=1"),
+        ("w.doc=w d.doc=1 d.doc>d.tmp w.doc>d.doc T d.doc=x -d.tmp", True, "d.doc=w, d.tmp=1"),
+    ],
+)
+def test_who_gets_a_name(space, steps, keeps_new, expected):
+    to = play(space, steps)
+    assert not go_back(space, to, keepNew=keeps_new)["failed"]
+    assert counts(go_back(space, to, keepNew=keeps_new)) == (0, 0, 0)
+    assert listed(space) == expected
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_plain_restore_shows_a_version_to_nobody_new(space, is_shared):
+    to = play(space, "a/ p/ a/lease=secret T a/lease=redacted a/lease>p/lease")
+    if is_shared:
+        link_to(space, "p/")
+    job = go_back(space, to, originals=False, keepNew=False)
+    expected = (1, "p/lease=redacted") if is_shared else (0, "p/lease=secret")
+    assert (job["failed"], listed(space)) == expected
+
+
+def test_a_numbered_name_escapes_no_policy(space):
+    to = play(space, "secret.txt=1 other.txt=2 T other.txt>secret.txt")
+    deny(space, "s3:GetObject", "secret.txt")
+    assert counts(go_back(space, to)) == (0, 0, 1) and space.keys() == ["secret.txt"]
+
+
+def test_a_file_without_a_version_is_counted(space):
+    to = play(space, "a=1 T -a")
+    (version,) = space.s3("list_object_versions")["Versions"]
+    space.s3("delete_object", Key="a", VersionId=version["VersionId"])
+    assert go_back(space, to)["gone"]["examples"] == ["a"]
+
+
+@pytest.mark.parametrize("has_locks", [False, True])
+def test_restores_stop_at_twice_the_quota(node, has_locks):
+    with closing(Space(node, ObjectLockEnabledForBucket=has_locks)) as space:
+        first, second = (play(space, f"a={each * 5000} T") for each in "12")
+        node.asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": 11_000}})
+        for to in (first, second):
+            assert counts(go_back(space, to, originals=not has_locks)) == (1, 1, 0)
+        assert counts(go_back(space, first, confirm=False)) == (0, 0, 1)
+        (failure,) = go_back(space, first, originals=not has_locks)["failures"]
+        assert "raise the quota" in failure["reason"]
+        assert node.asked(f"GetBucketInfo?id={space.id}")["bytes"] == 20_000
 
 
 def test_a_full_quota_refuses_nothing_and_deleted_files_add_nothing_to_it(space):

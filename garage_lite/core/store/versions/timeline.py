@@ -22,9 +22,11 @@ from garage_lite.core.model.former_names import (
 )
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.objects import MOVED, MOVED_VERSION, REPLACED_BY_RENAME
+from garage_lite.core.model.system_files import is_temp_file
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import RestorePoint
 
+_SAVE_MS: Final = 3_600_000
 NEVER_MS: Final = 2**62
 ORIGIN: Final = "origin"
 """The attribute of a restore's copy that holds the fields of its `Origin`."""
@@ -78,7 +80,16 @@ def content_written(entry: VersionEntry) -> Change:
     """Return when and by whom a version was written. A restored copy stands for its source."""
     if origin := origin_of(entry):
         return Change(origin.written_ms, origin.written_by)
-    return Change(entry.mtime_ms, author_of(entry.attributes))
+    return Change(saved_ms(entry), author_of(entry.attributes))
+
+
+def saved_ms(entry: VersionEntry) -> int:
+    """Return a version's date, or if it was uploaded under a temporary name, when it left that."""
+    first = path_at(entry.attributes, entry.key, 0)
+    if first is None or first.path is None or not is_temp_file(first.path):
+        return entry.mtime_ms
+    is_part_of_save = 0 <= first.until_ms - entry.mtime_ms < _SAVE_MS
+    return first.until_ms if is_part_of_save else entry.mtime_ms
 
 
 def identity_of(entry: VersionEntry) -> str:
