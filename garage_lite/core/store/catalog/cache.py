@@ -269,6 +269,10 @@ class CatalogCache:
         alive = (key for key in self._keys.values() if not key.deleted)
         return sorted(alive, key=lambda key: key.id)
 
+    def deleted_keys(self) -> list[AccessKey]:
+        """Return the keys whose deletion is on record. They keep their name and their account."""
+        return [key for key in self._keys.values() if key.deleted]
+
     def keys_of(self, account_id: str, *, deleted: bool = False) -> list[AccessKey]:
         """Return an account's keys, and with `deleted` also those that it had."""
         own = (key for key in self._keys.values() if key.account == account_id)

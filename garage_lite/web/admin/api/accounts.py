@@ -61,6 +61,8 @@ class AccountInfo(TypedDict):
     """Garage Lite: the policy's actions that have no effect here."""
     usedBytes: NotRequired[int | None]
     """Bytes in the buckets that it created, if known."""
+    author: NotRequired[str]
+    """The `by` with which RestoreBucket undoes its work in the console."""
     keys: NotRequired[list[NamedKey]]
     """Its access keys."""
     invitation: NotRequired[AccountInvitation]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import Account, Level
+from garage_lite.core.model.authors import of_account
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.catalog.account_rows import created_buckets
 from garage_lite.core.store.listing.service import Listing
@@ -262,5 +263,6 @@ async def account_json(context: AdminContext, account: Account) -> AccountInfo:
         **_summary(context, account),
         **policy_json(account.policy),
         "usedBytes": used,
+        "author": of_account(account.id),
         "keys": [{"accessKeyId": key.id, "name": key.name.value} for key in keys],
     }

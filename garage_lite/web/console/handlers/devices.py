@@ -3,6 +3,7 @@
 GET  /api/devices          where a device of `account` can have its folder, as [path, has a bin]
 POST /api/devices          {"name", "account", "place", "reuse"}: returns what CreateKey does
 POST /api/devices/lost     {"accessKeyId"}
+GET  /api/devices/disconnected   the deleted keys, as {"accessKeyId", "name", "created"}
 GET  /api/drives           what a drive of `account` can open, as [path, deletions can be undone]
 POST /api/drives           {"name", "account", "place"}: returns what CreateKey does
 GET  /api/drives/address   {"url", "reach", "others", "withoutBin"} for the drive's `key`
@@ -38,6 +39,7 @@ from garage_lite.web.admin.handlers.access_keys import existing_key, key_json, r
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.handlers.endpoints import console_endpoints, link_addresses
 from garage_lite.web.console.handlers.logins import end_other_logins
@@ -52,6 +54,7 @@ _WILDCARD: Final = re.compile(r"[*?]|\${")
 """A policy can't name a folder that contains this."""
 _EVERYWHERE: Final = "*/"
 """The place that stands for all folders of an account, including those that it gets later."""
+_DISCONNECTED_MAX: Final = 2000
 _SECRET_CHARS: Final = 20
 _SUFFIX_CHARS: Final = (2, 2, 2, 4, 8)
 """The length of the random end of a drive's key id, for each attempt."""
@@ -224,10 +227,28 @@ async def lose(ctx: RequestContext) -> web.StreamResponse:
     return as_json({})
 
 
+async def list_disconnected(ctx: RequestContext) -> web.StreamResponse:
+    """List the deleted keys, newest first, so that their changes can still be undone."""
+    keys = ctx.node.admin.catalog.deleted_keys()
+    if ctx.is_member:
+        keys = [key for key in keys if key.account == ctx.account_id]
+    keys.sort(key=lambda key: key.created_ms, reverse=True)
+    shown = [
+        {
+            "accessKeyId": key.id,
+            "name": key.name.value or key.id,
+            "created": format_date(key.created_ms),
+        }
+        for key in keys[:_DISCONNECTED_MAX]
+    ]
+    return as_json(shown)
+
+
 ROUTES: Final = (
     Route("GET", "/api/devices", list_places, AccessLevel.MEMBER),
     Route("POST", "/api/devices", connect, AccessLevel.MEMBER),
     Route("POST", "/api/devices/lost", lose, AccessLevel.MEMBER),
+    Route("GET", "/api/devices/disconnected", list_disconnected, AccessLevel.MEMBER),
     Route("GET", "/api/drives", list_drive_places, AccessLevel.MEMBER),
     Route("POST", "/api/drives", connect_drive, AccessLevel.MEMBER),
     Route("GET", "/api/drives/address", show_drive_address, AccessLevel.MEMBER),
