@@ -1,6 +1,6 @@
-"""Tests how "Go back in time" chooses its source, and when it answers an alert.
+"""Tests how "Go back in time" and Undo choose their source, and what their previews say.
 
-The alerts are made up, and the restores are real. test_accident.py has a real alert.
+The alerts are made up, and the restores are real. test_undo.py has real alerts.
 """
 
 import random
@@ -44,6 +44,7 @@ class Accident:
         self.owner.ask("PUT", self.content, b"bad", key="docs/a", password=PASSWORD)
         self.alert |= {"folder": "docs/", "deleted": 0, "replaced": 1, "until": None}
         self.alert |= {"firstAt": now(), "lastAt": now(), "accessKeyId": None, "device": None}
+        self.alert |= {"by": "/", "hasVersions": has_bin, "isBack": False}
 
     def _list(self, route):
         route.fulfill(json=[] if self.answers else [self.alert])
@@ -75,7 +76,7 @@ def shoot(page, name):
     picture(page, f"back-{name}-wide")
 
 
-def test_a_complete_restore_answers_the_alert(page, node):
+def test_only_the_user_answers_an_alert_that_the_node_leaves_open(page, node):
     accident, key = Accident(page, node), node.create_key("Laptop").access_key
     accident.undo(accessKeyId=key, device="Laptop")
     see(page, "Disconnect the device")
@@ -83,26 +84,16 @@ def test_a_complete_restore_answers_the_alert(page, node):
     press(page, "Leave it connected")
     see(page, "Source: The bin", "Files that come back: 1 ", "Changed files among them: 1")
     shoot(page, "preview")
-    assert not accident.answers
-    confirm(page, "Restore now")
-    see(page, "The alert is closed.")
-    assert accident.is_back() and accident.answers == [{"id": "1"}]
-    assert key in [each["id"] for each in node.asked("ListKeys")]
-
-
-@pytest.mark.parametrize(
-    "more", [{"deleted": 1}, {"others": 4}, {"lastAt": "2999-01-01T00:00:00Z"}]
-)
-def test_a_restore_that_may_miss_files_leaves_the_answer_to_the_user(page, node, more):
-    accident = Accident(page, node)
-    accident.undo(**more)
     confirm(page, "Restore now")
     see(page, "The restore is complete.", "The alert is still open.")
+    assert accident.is_back()
+    assert key in [each["id"] for each in node.asked("ListKeys")]
     press(page, "Close the alert")
     see(page, "lost for good")
     assert not accident.answers
     press(page.locator("dialog dialog"), "Close the alert")
     see(page, "The alert is closed.")
+    assert accident.answers == [{"id": "1", "stopWatching": False}]
 
 
 @pytest.mark.parametrize("has_backup", [False, True])
@@ -111,22 +102,69 @@ def test_the_files_of_a_renamed_folder_are_found(page, node, tmp_path, has_backu
     items = {"items": [{"from": "docs/", "to": "locked/"}]}
     accident.owner.ask("POST", f"/api/objects/{accident.id}/move", items)
     accident.undo()
-    see(page, "another folder")
-    shoot(page, "moved")
-    press(page, "Look in all folders")
-    see(page, "Source: The bin", "locked/a")
+    see(page, "Source: The bin", "docs/a")
     confirm(page, "Restore now")
-    see(page, "The alert is closed.")
-    assert accident.is_back("locked/a")
+    see(page, "The restore is complete.")
+    assert accident.is_back("docs/a")
 
 
-def test_a_time_after_the_damage_gets_a_warning(page, node):
+@pytest.mark.parametrize("has_versions", [False, True])
+def test_a_time_after_the_damage_gets_a_warning(page, node, has_versions):
     accident = Accident(page, node)
-    accident.undo()
+    accident.undo(hasVersions=has_versions)
     page.wait_for_timeout(1100)
+    if has_versions:
+        page.get_by_text("More options").click()
     page.get_by_label("Date and time").fill(now()[:19].removesuffix(":00"))
     press(page, "Preview")
-    see(page, "damaged content comes back too")
+    see(page, "damage may remain" if has_versions else "damaged content comes back too")
+
+
+def change_previews(page, accident, fields):
+    """Show the node's previews with `fields`, which the test can change later."""
+
+    def listed(route):
+        jobs = accident.node.asked(f"ListBucketRestores?bucketId={accident.id}")
+        route.fulfill(json=[job | fields if job["preview"] else job for job in jobs])
+
+    page.route("**/ListBucketRestores?*", listed)
+
+
+def test_a_folder_can_be_confirmed_while_the_bucket_is_searched(page, node):
+    accident, button = Accident(page, node), page.get_by_role("button", name="Restore now")
+    fields = {"state": "running", "phase": "folder", "scanned": 250, "expected": 1000}
+    change_previews(page, accident, fields)
+    accident.undo(hasVersions=False)
+    see(page, "Files that come back: 1 ", "25%")
+    expect(button).to_have_count(0)
+    fields["phase"] = "bucket"
+    page.get_by_label("Move newer files to the bin").check()
+    press(page, "Preview")
+    see(page, "Files that come back: 1 ", "Searching all folders")
+    expect(button).to_have_count(0)
+    page.get_by_label("Move newer files to the bin").uncheck()
+    press(page, "Preview")
+    page.locator("[name=password]").fill(PASSWORD)
+    shoot(page, "early")
+    fields["state"] = "finished"
+    see(page, "This is a preview.")
+    expect(page.locator("[name=password]")).to_have_value(PASSWORD)
+    fields["state"] = "running"
+    press(page, "Preview")
+    see(page, "The folder has been checked")
+    with page.expect_request("**/CancelBucketRestore"):
+        confirm(page, "Restore now")
+    see(page, "The restore is complete.")
+    assert accident.is_back()
+
+
+def test_the_preview_explains_each_exception(page, node):
+    accident, tally = Accident(page, node), {"objects": 1, "bytes": 9, "examples": ["docs/b"]}
+    change_previews(page, accident, dict.fromkeys(("unattributed", "elsewhere", "gone"), tally))
+    accident.undo()
+    see(page, "who changed them: 1", "All such changes in “docs/”", "where they were then")
+    see(page, "has no version: 1", "Only a copy elsewhere")
+    shoot(page, "exceptions")
 
 
 def test_an_emptied_bin_leads_to_the_backup_and_its_disk(page, node, tmp_path):
@@ -195,12 +233,8 @@ def test_a_member_is_told_whom_to_ask(page, node):
 
 
 def test_an_abandoned_preview_is_canceled(page, node):
-    def still_running(route):
-        jobs = node.asked(f"ListBucketRestores?bucketId={accident.id}")
-        route.fulfill(json=[job | {"state": "running"} for job in jobs])
-
     accident = Accident(page, node)
-    page.route("**/ListBucketRestores?*", still_running)
+    change_previews(page, accident, {"state": "running"})
     accident.undo()
     see(page, "Files that come back: 1 ")
     with page.expect_request("**/CancelBucketRestore"):

@@ -13,6 +13,7 @@ import { user } from "../user.js";
 import { html, useState } from "../view.js";
 import { limitPolicy } from "./accounts/identity-policy.js";
 import { bucketOptions, keyBucketName, nameOf } from "./bucket/name.js";
+import { Disconnected } from "./keys/accidents.js";
 import { DrivePlace } from "./keys/drive.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
@@ -60,6 +61,7 @@ function Keys() {
       <p class="soft">${t("devices.what")}</p>
       <${QueryResult} result=${result}>${(keys) => keys.length > 0 &&
         html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`}<//></section>
+    <${Disconnected} />
     ${made && html`<${NewKey} made=${made.key} bucket=${made.bucket} close=${() => setMade(null)} />`}`;
 }
 

@@ -12,6 +12,7 @@ import { go, to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
+import { UndoButton } from "../bucket/restore/without-alert.js";
 import { Grants, Quota } from "./grants.js";
 import { IdentityPolicy } from "./identity-policy.js";
 
@@ -56,6 +57,8 @@ export function Account({ name }) {
           <li key=${key.accessKeyId}><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a></li>`,
           )}</ul>`}<//><//>`
         }
+        <${Card} title=${t("undo.card")} hint=${t("undo.person_hint")}>
+          <${UndoButton} by=${account.author} name=${account.name} places=${account.grants} /><//>
         ${(!account.administrator || account.policy) && html`<${IdentityPolicy} holder=${account} hint=${t("people.policy_hint")} update=${update} />`}
         <${Actions} key="actions" account=${account} reload=${result.reload} /></div>`}<//>`;
 }

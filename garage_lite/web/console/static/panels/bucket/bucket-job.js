@@ -32,11 +32,11 @@ export function useBucketJob(listing, canceling, bucketId, reload) {
 }
 
 /** `texts` is the prefix of the keys of the texts that differ: "rewind" or "purge". `children` report `unlisted` of the failures. */
-export function Report({ job, title, texts, cancel, actions, progress, unlisted = 0, children }) {
+export function Report({ job, title, texts, cancel, actions, progress, unlisted = 0, isIncomplete = job.failed > 0, children }) {
   const { state, failed, preview } = job;
   const states = {
-    running: t(`${texts}.running`, { n: job.examined }),
-    finished: preview ? t("rewind.previewed") : failed ? t(`${texts}.incomplete`) : t(`${texts}.finished`),
+    running: t(`${texts}.running`, { n: job.scanned || job.examined }),
+    finished: preview ? t("rewind.previewed") : isIncomplete ? t(`${texts}.incomplete`) : t(`${texts}.finished`),
     canceled: t("rewind.canceled"),
     failed: t("rewind.failed", { why: job.error }),
   };

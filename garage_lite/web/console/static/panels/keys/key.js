@@ -15,6 +15,7 @@ import { html, useState } from "../../view.js";
 import { placeOf } from "../accounts/levels.js";
 import { IdentityPolicy } from "../accounts/identity-policy.js";
 import { keyBucketName } from "../bucket/name.js";
+import { Accidents } from "./accidents.js";
 import { Applications } from "./applications.js";
 import { Drive, isDrive } from "./drive.js";
 import { expiry } from "./expiry.js";
@@ -37,6 +38,7 @@ export function Key({ id }) {
       <${Card} kind="narrow" title=${t("key.facts")}><${isDrive(key) ? Drive : Details} made=${key} /><//>
       <${LastUse} id=${id} />
       <${Applications} accessKey=${key} />
+      <${Accidents} accessKey=${key} />
       <${Card} kind="narrow" title=${t("key.rights")}>
         ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
         <${Places} accessKey=${key} />
@@ -48,6 +50,7 @@ export function Key({ id }) {
         <button class="button danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("key.delete")}</button></div>
       ${["delete", "lost"].includes(dialog) && html`<${FormDialog} title=${t(`key.${dialog}_sure`, { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
         <p>${t(`key.${dialog}_hint`, { name: key.account ?? "admin" })}</p>
+        <p>${t("undo.stays_possible")}</p>
         ${dialog === "lost" && !key.account && user.inCluster && html`<p>${t("devices.other_boxes")}</p>`}<//>`}`}<//>`;
 }
 

@@ -1,59 +1,71 @@
 // The alerts about mass changes: their banners, and the two ways to answer one.
 import { request, useQuery } from "../../../api.js";
-import { Dialog, DialogButton, Form } from "../../../parts/dialog.js";
+import { Check, Dialog, DialogButton, Form } from "../../../parts/dialog.js";
 import { readAll } from "../../../parts/list.js";
 import { ErrorNotice, Notice, QueryResult } from "../../../parts/status.js";
 import { dateTime, sanitizeName, t } from "../../../texts.js";
 import { user } from "../../../user.js";
 import { html, useState } from "../../../view.js";
-import { GoBack } from "./dialog.js";
+import { GoBackSteps, RestoreDialog, keepsVersions } from "./dialog.js";
+import { UndoSteps } from "./undo.js";
 
 const fetchAlerts = () => request("/api/mass-changes");
-const answer = ({ id }) => request("/api/mass-changes/answer", { body: { id } });
 
-function describe({ bucket, folder, firstAt, until, device, ...counts }) {
+function authorName({ by, device, person }) {
+  if (by === "anonymous") return t("mass.visitors");
+  if (by === "/") return "admin";
+  return sanitizeName(device || person || by);
+}
+
+function describe(alert) {
+  const { bucket, folder, firstAt, until, device, person, deleted, replaced } = alert;
   const place = sanitizeName(`${bucket}/${folder}`.slice(0, -1));
+  const name = authorName(alert);
+  if (alert.isBack)
+    return html`<strong>${t("mass.back", { place })}</strong> ${t("mass.back_earlier", { name })}`;
   const isAfter = (when) => new Date(until) > new Date(when);
   const limit = isAfter(Date.now()) ? "mass.until" : "mass.expired";
-  return html`<strong>${t("mass.what", { ...counts, place, when: dateTime(firstAt) })}</strong>
-    ${" "}${device && t("mass.device", { name: sanitizeName(device) })}
+  return html`<strong>${t("mass.what", { deleted, replaced, place, when: dateTime(firstAt) })}</strong>
+    ${" "}${device ? t("mass.device", { name }) : person && t("mass.person", { name })}
     ${" "}${until ? t(isAfter(firstAt) ? limit : "mass.no_versions", { when: dateTime(until) }) : t("mass.no_limit")}`;
 }
 
 export function Banners({ alerts, error, reload }) {
   const [undone, undo] = useState(null);
   const actions = (alert) => html`<div class="row">
-    <button class="button small primary" onClick=${() => undo(alert)}>${t("mass.undo")}</button>
-    <${Answer} alert=${alert} label=${t("mass.intended")} reload=${reload} /></div>`;
+    <button class="button small ${alert.isBack ? "" : "primary"}" onClick=${() => undo(alert)}>
+      ${t("mass.undo")}</button>
+    <${Answer} alert=${alert} label=${t("mass.intended")} reload=${reload}
+      offersUnwatch=${alert.canUnwatch && !alert.isBack} /></div>`;
   const banner = (alert) => html`<div key=${alert.id} class="page banner">
-    <${Notice} kind="bad" action=${actions(alert)}>${describe(alert)}<//></div>`;
+    <${Notice} kind=${alert.isBack ? "" : "bad"} action=${actions(alert)}>${describe(alert)}<//></div>`;
   return html`${alerts.map(banner)}<${ErrorNotice} error=${error} />
     ${undone && html`<${Undo} key="undo" alert=${undone} reload=${reload} close=${() => undo(null)} />`}`;
 }
 
-const Answer = ({
-  alert,
-  ...form
-}) => html`<${DialogButton} kind="small" action=${t("mass.close")} danger
-  submit=${() => answer(alert)} ...${form}><p>${describe(alert)}</p><p>${t("mass.gives_up")}</p><//>`;
+function Answer({ alert, label, reload, offersUnwatch }) {
+  const submit = (fields) => {
+    const body = { id: alert.id, stopWatching: Boolean(fields.stopWatching) };
+    return request("/api/mass-changes/answer", { body });
+  };
+  const names = { name: authorName(alert), place: sanitizeName(alert.bucket) };
+  const unwatch = html`
+    <${Check} name="stopWatching" label=${t("mass.unwatch", names)} hint=${t("mass.unwatch_hint")} />`;
+  return html`<${DialogButton} kind="small" action=${t("mass.close")} danger ...${{ label, submit, reload }}>
+    <p>${describe(alert)}</p><p>${t("mass.gives_up")}</p>${offersUnwatch && unwatch}<//>`;
+}
 
+/** Offers to disconnect the alert's device, and then restores. */
 function Undo({ alert, reload, close }) {
-  const { accessKeyId, bucketId, before } = alert;
-  const [prefix, setPrefix] = useState(alert.folder);
+  const { accessKeyId, bucketId } = alert;
   const [isDecided, decide] = useState(!accessKeyId);
   const keys = useQuery((signal) => readAll("ListKeysInfo", signal), []);
   const isOutOfReach = accessKeyId && keys.data?.every((key) => key.accessKeyId !== accessKeyId);
-  const name = sanitizeName(alert.device ?? accessKeyId ?? "");
-  const outcome = (job) => html`<${Outcome} key=${job?.id} ...${{ alert, job, reload }} />`;
-  const widen = html`<button class="button small" onClick=${() => setPrefix("")}>${t("mass.widen")}</button>`;
-  const check = ({ to, restored, warnings }) => {
-    if (Date.parse(to) > Date.parse(before))
-      return html`<${Notice} kind="bad">${t("mass.too_late")}<//>`;
-    const mayLack = restored.objects < alert.deleted + alert.replaced || warnings.length > 0;
-    return prefix && mayLack && html`<${Notice} kind="warn" action=${widen}>${t("mass.moved")}<//>`;
-  };
+  const name = authorName(alert);
+  const title = alert.hasVersions ? t("undo.title", { name }) : t("rewind.title");
+  const steps = (loaded) => html`<${Steps} ...${{ alert, loaded, reload }} />`;
   if (isDecided || isOutOfReach)
-    return html`<${GoBack} key=${prefix} scope=${{ prefix }} time=${before} ...${{ bucketId, outcome, check, close }}>
+    return html`<${RestoreDialog} ...${{ title, bucketId, steps, close }}>
       ${isOutOfReach && !user.administrator && html`<${Notice} kind="warn">${t("mass.ask", { name })}<//>`}<//>`;
   const disconnect = () => request("/api/devices/lost", { body: { accessKeyId } });
   return html`<${Dialog} title=${t("mass.disconnect_first", { name })} close=${close}>
@@ -62,26 +74,35 @@ function Undo({ alert, reload, close }) {
     <div class="actions"><button class="button" onClick=${() => decide(true)}>${t("mass.stay")}</button></div><//>`;
 }
 
-/** An answer releases the backups' kept generation, so any doubt leaves it to the user. */
-const undoes = (job, alert) =>
-  job?.state === "finished" &&
-  !(job.failed || job.warnings.length || alert.others) &&
-  job.restored.objects >= alert.deleted + alert.replaced &&
-  alert.folder.startsWith(job.prefix) &&
-  Date.parse(job.to) === Date.parse(alert.before) &&
-  Date.parse(job.startedAt) >= Date.parse(alert.lastAt);
+/** Only versions record their author. Without them, the alert's folder goes back in time. */
+function Steps({ alert, loaded, reload }) {
+  const { by, folder, before } = alert;
+  const outcome = (job) => html`<${Outcome} key=${job?.id} alert=${alert} reload=${reload} />`;
+  if (alert.hasVersions && keepsVersions(loaded.bucket)) {
+    const author = { by, folder, name: authorName(alert) };
+    return html`<${UndoSteps} ...${loaded} author=${author} alert=${alert} outcome=${outcome} />`;
+  }
+  const isLate = (job) => Date.parse(job.to) > Date.parse(before);
+  const check = (job) => html`
+    ${isLate(job) && html`<${Notice} kind="bad">${t("mass.too_late")}<//>`}
+    ${alert.others > 0 && html`<${Notice} kind="warn">${t("mass.others", { n: alert.others })}<//>`}`;
+  return html`<${GoBackSteps} ...${loaded} scope=${{ prefix: folder }} time=${before} ...${{ outcome, check }} />`;
+}
 
-function Outcome({ alert, job, reload }) {
+/** Says whether the node has ended the alert. */
+function Outcome({ alert, reload }) {
   const result = useQuery(async () => {
-    const open = (await fetchAlerts()).find(({ id }) => id === alert.id);
-    if (open && !undoes(job, open)) return open;
-    if (open) await answer(open);
-    return reload().then(() => null);
+    const [alerts] = await Promise.all([fetchAlerts(), reload()]);
+    return alerts.find(({ id }) => id === alert.id) ?? null;
   }, []);
-  const button = html`<${Answer} alert=${result.data} label=${t("mass.close")} reload=${result.reload} />`;
-  return html`<${QueryResult} result=${result}>${(open) => html`
-    <${Notice} kind=${open ? "" : "good"} action=${open && button}>${t(open ? "mass.open" : "mass.closed")}
-      ${" "}${open?.others > 0 && t("mass.others", { n: open.others })}<//>`}<//>`;
+  const notice = (open) => {
+    if (!open) return html`<${Notice} kind="good">${t("mass.closed")}<//>`;
+    const label = t(open.isBack ? "mass.earlier_intended" : "mass.close");
+    const button = html`<${Answer} alert=${open} label=${label} reload=${result.reload} />`;
+    return html`<${Notice} action=${button}>
+      ${t(open.isBack ? "mass.open_earlier" : "mass.open", { name: authorName(open) })}<//>`;
+  };
+  return html`<${QueryResult} result=${result}>${notice}<//>`;
 }
 
 /** The warning in a form that removes old versions from these buckets. */

@@ -2,14 +2,19 @@
 // A request or a job that has a `destination` is about a backup.
 import { change, errorText, read } from "../../../api.js";
 
+/** The two choices of a source that are not the address of a backup. */
+export const AUTOMATIC = "automatic";
+export const VERSIONS = "";
+
 const POLL_MS = 300;
 const REACH_WARNINGS = ["lifecycle", "versioning", "removed", "history", "damaged"];
 
 export const isRunning = (job) => job?.state === "running";
 export const isUsable = (job) => job.state === "finished" || job.restored?.objects > 0;
 export const hasWarning = (job, ...codes) => job.warnings.some(({ code }) => codes.includes(code));
+export const mayLackVersions = (job) => hasWarning(job, ...REACH_WARNINGS);
 export const reaches = (job) =>
-  job.state === "finished" && job.examined > 0 && !hasWarning(job, ...REACH_WARNINGS);
+  job.state === "finished" && (Boolean(job.by) || job.examined > 0) && !mayLackVersions(job);
 
 /** Without a password, start a preview. */
 export function start(request, password) {
@@ -31,10 +36,20 @@ export function backupsOf(bucketId, destinations) {
   return holding.sort((a, b) => rank(a) - rank(b)).map(({ destination }) => destination);
 }
 
-async function preview(request, signal, show) {
+/** A node runs few jobs at once, so each preview waits until the one before has been canceled. */
+let lastPreview = Promise.resolve();
+
+function preview(request, signal, show) {
+  const run = () => runPreview(request, signal, show);
+  lastPreview = lastPreview.then(run, run);
+  return lastPreview;
+}
+
+async function runPreview(request, signal, show) {
+  signal.throwIfAborted();
   let job = await start(request);
   while (isRunning(job) && !signal.aborted) {
-    show(job);
+    show({ ...job, request });
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
     const jobs = await listJobs(job.bucketId, job.destination);
     job = jobs.find(({ id }) => id === job.id) ?? { ...job, state: "canceled" };
