@@ -169,11 +169,15 @@ async def open_listeners(
             await https.get()
         for service in (folder_jobs, imports, dynamic_dns, auto_update):
             await stop.enter_async_context(service)
-        await continue_restores(admin)
-        await continue_bucket_restores(admin)
+        await _continue_restores(admin)
         _start_port_mapping(stop, admin)
         await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
         yield
+
+
+async def _continue_restores(admin: AdminContext) -> None:
+    await continue_restores(admin)
+    await continue_bucket_restores(admin)
 
 
 def _add_console_services(admin: AdminContext, console_listeners: ConsoleListeners) -> None:

@@ -14,6 +14,7 @@ run by default. The exit code is 1 if a figure misses its target, which is set f
     backup   the first one, encrypted, into a folder
     nightly  the second one, with 100 new photos
     restore  all of the first backup, checked by `doctor --blocks`, a listing and some GETs
+    preview  an Undo and going back in a folder, from versions and from a backup
     empty    the data disk onto another
     fill     a second node
 
@@ -42,8 +43,9 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from http.client import HTTPConnection
-from itertools import groupby, islice
+from itertools import groupby, islice, product
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -490,6 +492,48 @@ def measure_nightly(bench: Bench) -> None:
     bench.figure("MB sent beyond the photos", (sent - photo_bytes) / 1e6)
 
 
+def run_preview(bench: Bench, probe: Probe, title: str, request: dict[str, Any]) -> int:
+    """Return the number of files that would come back."""
+    node, seen = probe.node, []
+    start, listing = "RestoreBucket", "ListBucketRestores?"
+    if "destination" in request:
+        start, listing = "PreviewBackupRestore", "ListBackupRestores?previews=true&"
+
+    def has_ended() -> bool:
+        seen.append(node.asked(f"{listing}bucketId={request['bucketId']}")[0])
+        return seen[-1]["state"] != "running"
+
+    with probe.measuring() as work:
+        node.asked(start, request)
+        probe.until(has_ended)
+    assert seen[-1]["state"] == "finished", seen[-1]["error"]
+    bench.show(title, work)
+    print(f"  {len({job['scanned'] for job in seen})} of {len(seen)} polls showed new progress")
+    return seen[-1]["restored"]["objects"]
+
+
+def measure_preview(bench: Bench) -> None:
+    folders = neighbouring_folders(bench.count, bench.options.files)
+    lost = [file.key for own in folders.values() for file in own][: bench.options.files]
+    with bench.running(node := bench.copy(after_first_backup(bench))) as probe:
+        request = {"bucketId": node.bucket_id, "to": datetime.now(UTC).isoformat()}
+        with client_of(node) as client:
+            for key in lost:
+                assert client.call("DELETE", BUCKET, key).status == 204
+        disk = str(node.directory / "backup")
+        run_backup(bench, probe, "a backup", f"StartBackup?destination={quote(disk, safe='')}", {})
+        folder = "".join(os.path.commonprefix(lost).rpartition("/")[:2])
+        backup = {"destination": disk, "bucket": node.bucket_id, "history": True}
+        sources = {
+            "versions": {"originals": True, "keepNew": True},
+            "a backup": backup | {"keepReplaced": True},
+        }
+        scopes = {"an Undo": {"by": node.key.id}, "going back": {"prefix": folder}}
+        for (source, options), (kind, scope) in product(sources.items(), scopes.items()):
+            title = f"{kind} from {source}"
+            assert run_preview(bench, probe, title, request | options | scope) == len(lost)
+
+
 def measure_restore(bench: Bench) -> None:
     source, directory = after_first_backup(bench), bench.new_directory()
     shutil.copy(source / FACTS, directory)
@@ -518,6 +562,7 @@ STAGES = {
     "backup": measure_backup,
     "nightly": measure_nightly,
     "restore": measure_restore,
+    "preview": measure_preview,
     "empty": measure_empty,
     "fill": measure_fill,
 }

@@ -21,6 +21,7 @@ from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.purge_plan import PurgeScope
 from garage_lite.core.text.coded import coded
+from garage_lite.core.workers import bucket_restore
 from garage_lite.core.workers.block.emptying import record as emptying
 from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.core.workers.folders.record import Record
@@ -82,6 +83,7 @@ def _backup_record(content):
 
 RECORDS = {
     "bucket job": _json(BucketReport),
+    "restore's position": _json(bucket_restore.RestorePosition),
     "purge": _json(PurgeScope),
     "file restore": _json(FileRequest),
     "file restore's position": _json(Position),
@@ -160,6 +162,7 @@ _VALID = {
         "chosen": Selection.of_keys([b"key"]),
         "deleted": None,
     },
+    "RestorePosition": {"principal": Principal.of_user("", None)},
     "ImportRecord": {"format": 1},
     "Settings": {"name": "a", "remote_bucket": "a", "alert_after_s": 7200},
     "Endpoint": {

@@ -20,7 +20,13 @@ from tests.release.released_code import shared_tree
 from tests.release.released_readers import plain
 
 RELEASE = "b6d50217"
-NOT_RELEASED = {"acknowledged low voltage", "block walk", "folder import's credentials", "old data"}
+NOT_RELEASED = {
+    "restore's position",
+    "acknowledged low voltage",
+    "block walk",
+    "folder import's credentials",
+    "old data",
+}
 """The names in RECORDS that this release does not have."""
 OWN_FORMATS = {
     "appliance/card_copy.py": "a copy of other files, which is made anew and read leniently",

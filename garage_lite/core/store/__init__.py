@@ -19,6 +19,7 @@ those of the file service.
     copy            CopyObject and UploadPartCopy
     own_copy        read-only views of this node's own rows and blocks
     purge_plan      which writes a purge removes
+    timeline        when each version was lost, and by whom
     restore_checks  whether a bucket's versions reach back to a time
     undo_plan       what an Undo of one author's changes brings back
     restore_plan    what a restore to an earlier time does to each key

@@ -38,7 +38,7 @@ from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import RestorePoint
-from garage_lite.core.store.versions.timeline import (
+from garage_lite.core.store.timeline import (
     ORIGINAL_SINCE,
     RESTORED_FROM,
     Change,

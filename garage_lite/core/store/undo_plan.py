@@ -29,7 +29,7 @@ from garage_lite.core.model.system_files import (
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.store.restore_plan import KeyPlan, KeyPlanner, Missed, Rules, Wanted
-from garage_lite.core.store.versions.timeline import (
+from garage_lite.core.store.timeline import (
     NEVER_MS,
     Change,
     content_written,

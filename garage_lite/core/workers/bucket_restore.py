@@ -6,16 +6,12 @@ The job reads the versions one page at a time, and continues after a restart. Th
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import (
-    Unavailable,
-)
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.buckets import Bucket
@@ -67,7 +63,7 @@ _AFTER_ALL_NAMES: Final = b"\xff"
 
 
 @dataclass(slots=True)
-class Position:
+class RestorePosition:
     confirmed: Confirmation
     principal: Principal
     progress: RestoreProgress
@@ -98,9 +94,9 @@ class RestoreJob(BucketJob):
         request |= {name: value for name, value in (options | {"account": by.id}).items() if value}
         super().__init__(services, bucket.id, request, preview)
         self.point, self._files = point, Files(services, by, bucket)
-        self.position: Position = Position(self.confirmed, by, RestoreProgress())
+        self.position: RestorePosition = RestorePosition(self.confirmed, by, RestoreProgress())
         if interrupted is not None:
-            self.position = unpack(Position, interrupted.position)
+            self.position = unpack(RestorePosition, interrupted.position)
             self.position.confirmed = self.take_over(interrupted, self.position.confirmed)
             return
         if point.author is None:
@@ -119,7 +115,7 @@ class RestoreJob(BucketJob):
         options = {name: request[name] for name in RestorePoint._field_defaults if name in request}
         point = RestorePoint(request["prefix"].encode(), request["to_ms"], **options)
         bucket = services.catalog.bucket_by_id(BucketId(bytes.fromhex(report.bucket_id)))
-        by = unpack(Position, report.position).principal
+        by = unpack(RestorePosition, report.position).principal
         return cls(services, bucket, point, preview=False, by=by, interrupted=report)
 
     def progress(self) -> str:
@@ -150,9 +146,9 @@ class RestoreScan:
     ) -> None:
         self._job, self._files, self._rules, self._progress = job, files, rules, progress
         self._services, self._point = job.services, rules.point
-        self._actions = RestoreActions(job, files, rules, progress)
         self._folder = b"" if rules.point.author else rules.point.prefix
         self._attempts = _ATTEMPTS_AFTER_RESTART if job.confirmed.was_interrupted else _ATTEMPTS
+        self._actions = RestoreActions(job, files, rules, progress, self._attempts)
         self._lists_all = files.rights.may_list(b"", LIST_VERSIONS, deep=True)
 
     async def run(self) -> None:
@@ -220,7 +216,7 @@ class RestoreScan:
         is_shown = self._is_shown(plan.current.key, shown)
         if is_shown and plan.is_added:
             if job.is_preview or progress.phase is Phase.REMOVING:
-                await self._actions.move_to_bin(await self._checked_bucket(), plan.current)
+                await self._actions.move_to_bin(plan.current)
             else:
                 progress.has_added_files = True
         if progress.phase is Phase.REMOVING:
@@ -230,7 +226,7 @@ class RestoreScan:
             progress.has_hidden_files |= len(visible) < len(plan.wanted)
             plan.wanted = visible
         if plan.wanted:
-            await self._actions.bring_back(await self._checked_bucket(), plan)
+            await self._actions.bring_back(plan)
         progress.scanned += is_shown or self._lists_all
         job.report.examined += is_shown or bool(plan.wanted)
         if is_shown:
@@ -249,14 +245,3 @@ class RestoreScan:
             self._progress.files_back += plan.files_back
         if may_be_later(current, self._point.to_ms, job.report.started_ms):
             job.report.warn(CLOCK_WARNING)
-
-    async def _checked_bucket(self) -> Bucket:
-        """A write made with this state removes no version, even if versioning is suspended now."""
-        await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
-        confirm = partial(self._services.catalog.confirmed_bucket, self._job.bucket)
-        try:
-            bucket = await confirm()
-        except Unavailable:  # `step` is only for retries: its cancellation interrupts other keys.
-            bucket = await self._job.step(confirm, self._attempts)
-        check_versioning(bucket)
-        return bucket

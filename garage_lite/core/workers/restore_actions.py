@@ -7,8 +7,10 @@ Each action is authorized for the job's principal. A preview does the same witho
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Final
 
 from garage_lite.core.errors import (
@@ -16,6 +18,7 @@ from garage_lite.core.errors import (
     DiskFull,
     GarageLiteError,
     QuotaExceeded,
+    Unavailable,
 )
 from garage_lite.core.model.authors import NODE
 from garage_lite.core.model.buckets import Bucket
@@ -31,6 +34,7 @@ from garage_lite.core.model.vault import former_locks
 from garage_lite.core.store.files.readers import check_readers
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.store.restore_checks import check_versioning
 from garage_lite.core.store.restore_plan import (
     KeyPlan,
     Missed,
@@ -38,6 +42,7 @@ from garage_lite.core.store.restore_plan import (
     Rules,
     Wanted,
 )
+from garage_lite.core.store.timeline import origin_for_copy
 from garage_lite.core.store.undo_plan import UNDONE
 from garage_lite.core.store.versions.placing import Place, Placer
 from garage_lite.core.store.versions.recovery import (
@@ -46,7 +51,6 @@ from garage_lite.core.store.versions.recovery import (
     copy_to_current,
     undelete,
 )
-from garage_lite.core.store.versions.timeline import origin_for_copy
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.bucket_jobs import BucketJob
 from garage_lite.core.workers.restore_progress import (
@@ -77,10 +81,11 @@ _TOO_MANY: Final = coded(
 
 class RestoreActions:
     def __init__(
-        self, job: BucketJob, files: Files, rules: Rules, progress: RestoreProgress
+        self, job: BucketJob, files: Files, rules: Rules, progress: RestoreProgress, attempts: int
     ) -> None:
         self._job, self._files, self._progress = job, files, progress
         self._services, self._point = job.services, rules.point
+        self._attempts = attempts
         self._placer = Placer(job.services.objects, rules, self._is_later)
         self.room: int | None = None
         """For a preview, the bytes that copies may still add."""
@@ -118,7 +123,19 @@ class RestoreActions:
         what = _NO_SPACE_FOR_MARKERS if self._progress.phase is Phase.REMOVING else _NO_SPACE
         return f"{what} {_MAKE_ROOM if is_final else _PURGE}"
 
-    async def move_to_bin(self, bucket: Bucket, added: VersionEntry) -> None:
+    async def _checked_bucket(self) -> Bucket:
+        """A write made with this state removes no version, even if versioning is suspended now."""
+        await asyncio.sleep(0)  # The reads of a preview on a single node may never wait.
+        confirm = partial(self._services.catalog.confirmed_bucket, self._job.bucket)
+        try:
+            bucket = await confirm()
+        except Unavailable:  # `step` is only for retries: its cancellation interrupts other keys.
+            bucket = await self._job.step(confirm, self._attempts)
+        check_versioning(bucket)
+        return bucket
+
+    async def move_to_bin(self, added: VersionEntry) -> None:
+        bucket = await self._checked_bucket()
         with self._reporting(bucket, added.key):
             self._refuse_later(added)
             await self._files.require_delete(added.key)
@@ -126,7 +143,8 @@ class RestoreActions:
                 await self._services.objects.delete(bucket, added.key, writer=NODE)
             self._job.tally("deleted").add(added.key, added.size)
 
-    async def bring_back(self, bucket: Bucket, plan: KeyPlan) -> None:
+    async def bring_back(self, plan: KeyPlan) -> None:
+        bucket = await self._checked_bucket()
         taken: set[bytes] = set()
         for wanted in plan.wanted:
             with self._reporting(bucket, wanted.path):

@@ -11,13 +11,16 @@ from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.workers.bucket_restore import RestoreJob
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.files import restore as file_restore
+from garage_lite.services.backup.files.browsing import list_past
 from garage_lite.services.backup.files.job import NodeFileRestore
 from garage_lite.services.backup.files.request import FileRequest
+from garage_lite.services.backup.opening.connect import open_repository
 from tests.core.store.versions.histories import Histories
 from tests.services.backup.file_jobs import jobs_of
 from tests.services.backup.round_trip import simulated
 from tests.services.backup.schedules import FRIEND, Box, run_all, serving
 from tests.services.backup.world import FOLDER, SimHost
+from tests.support.waiting import until_async
 
 OPTIONS = ScheduleOptions(add=True, passphrase="correct horse battery staple")
 medium = pytest.mark.tier("medium")
@@ -159,9 +162,11 @@ class Counted(Box):
 
 
 async def calls_of(jobs, job):
+    """Count until the preview has the files of the folder itself."""
     with cProfile.Profile() as profile:
         jobs.start(job)
-        await job.job.wait()
+        await until_async(lambda: job.position.progress.phase != "folder", pause=0)
+    await job.job.wait()
     assert job.report.tallies["restored"].count == 1000, job.report.error
     return sum(each.callcount for each in profile.getstats())
 
@@ -169,8 +174,8 @@ async def calls_of(jobs, job):
 @pytest.mark.tier("slow")
 @pytest.mark.timeout(900)
 @simulated
-async def test_a_preview_costs_the_same_in_a_bucket_ten_times_as_large():
-    """It prints the Python calls, and the bytes that are read from the backup."""
+async def test_a_folder_costs_the_same_in_a_bucket_ten_times_as_large():
+    """It prints the Python calls of a preview, and the bytes that browsing a backup reads."""
     costs, link = [], Counted()
     async with serving(SimHost(), link) as (running, service):
         await play(running, "V")
@@ -185,12 +190,13 @@ async def test_a_preview_costs_the_same_in_a_bucket_ten_times_as_large():
                 await running.delete(f"{folder}/{n}")
             await run_all(service, FRIEND)
             jobs, bucket, link.received = await jobs_of(running), await running.bucket(), 0
-            request = FileRequest(FRIEND, to_ms, "photos", f"{folder}/", False, False, True, True)
             point = RestorePoint(b"%d/" % folder, to_ms, True, True)
-            previews = (
-                RestoreJob(jobs.services, bucket, point, preview=True),
-                NodeFileRestore(service, jobs.services, bucket.id, request, True),
-            )
-            costs.append([*[await calls_of(jobs, each) for each in previews], link.received])
+            calls = await calls_of(jobs, RestoreJob(jobs.services, bucket, point, preview=True))
+            async with (
+                service.browsing(FRIEND) as location,
+                open_repository(service.host, location, trust_cache=True) as repository,
+            ):
+                assert (await list_past(repository, to_ms, "photos", point.prefix, b"")).objects
+            costs.append([calls, link.received])
     print(costs)  # noqa: T201
     assert all(large < 1.5 * small for small, large in zip(*costs, strict=True))

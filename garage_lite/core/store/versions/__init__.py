@@ -4,7 +4,6 @@ returns a position from which the caller can continue, so the node keeps no stat
     scan       reads pages of versions, and measures the space of old versions
     deleted    finds deleted objects
     deletions  groups deleted objects into the rows of the bin
-    timeline   when each version was lost, and by whom
     placing    finds the name under which a version comes back
     undo_check whether the files of an alert are back
     recovery   makes an earlier version of one key current

@@ -23,8 +23,8 @@ from garage_lite.core.store.restore_plan import (
     placement,
     would_go_to_bin,
 )
+from garage_lite.core.store.timeline import origin_of
 from garage_lite.core.store.versions.rename_copy import turn
-from garage_lite.core.store.versions.timeline import origin_of
 from garage_lite.core.text.coded import coded
 
 _NUMBERS: Final = re.compile(rb" \(\d+\)")

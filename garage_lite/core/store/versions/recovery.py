@@ -19,8 +19,8 @@ from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_checks import check_versioning
 from garage_lite.core.store.restore_plan import restored_acl
+from garage_lite.core.store.timeline import ORIGIN, ORIGINAL_SINCE, RESTORED_FROM, Origin
 from garage_lite.core.store.versions.scan import START, page_after
-from garage_lite.core.store.versions.timeline import ORIGIN, ORIGINAL_SINCE, RESTORED_FROM, Origin
 from garage_lite.core.text.coded import coded
 
 QUOTA_FACTOR: Final = 2

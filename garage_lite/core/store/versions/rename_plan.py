@@ -51,7 +51,7 @@ from garage_lite.core.model.objects import (
     VersionKind,
 )
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
-from garage_lite.core.store.versions.timeline import RESTORED_FROM
+from garage_lite.core.store.timeline import RESTORED_FROM
 
 _POSITION_BYTES: Final = 4
 TOKEN_BYTES: Final = VERSION_ID_BYTES - _POSITION_BYTES

@@ -8,5 +8,6 @@ past           chooses those of a time between two generations
 undo           chooses those that one author has deleted or overwritten
 request        the options of a restore, and their checks
 restore        the job that copies objects into the running node
+writing        compares and writes one version for that job
 job            keeps that job going through pauses, outages and restarts
 """

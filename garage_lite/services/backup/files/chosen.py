@@ -29,8 +29,8 @@ from garage_lite.core.store.restore_checks import RestorePoint, warnings_for
 from garage_lite.core.store.restore_plan import (
     Wanted,
 )
+from garage_lite.core.store.timeline import identity_of
 from garage_lite.core.store.undo_plan import Day
-from garage_lite.core.store.versions.timeline import identity_of
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, KeyTally
 from garage_lite.services.backup.files.export_source import BackupExportSource
 from garage_lite.services.backup.generations import format_utc

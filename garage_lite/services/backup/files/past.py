@@ -26,7 +26,7 @@ from garage_lite.core.store.restore_plan import (
     wanted_at,
     was_current,
 )
-from garage_lite.core.store.versions.timeline import Change, EndReader, identity_of, origin_of
+from garage_lite.core.store.timeline import Change, EndReader, identity_of, origin_of
 from garage_lite.services.backup.files.chosen import (
     ChosenSource,
     OwnBucket,

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -31,37 +31,26 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
-from garage_lite.core.model import tags
-from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PRIVATE, with_acl
-from garage_lite.core.model.authors import NODE, recorded_in
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.confirmation import LATER, Confirmation
-from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.file_paths import key_text
-from garage_lite.core.model.former_names import renamed_ms
-from garage_lite.core.model.objects import Checksum, ObjectVersion
-from garage_lite.core.ports import Buffer
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.records import pack
-from garage_lite.core.store.files.readers import check_readers
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker
-from garage_lite.core.store.objects.checksums import DigestSpec
-from garage_lite.core.store.objects.presence import absent_blocks, has_content
+from garage_lite.core.store.objects.presence import absent_blocks
 from garage_lite.core.store.objects.reader import RowsGone
-from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, WriteCondition
 from garage_lite.core.store.restore_checks import (
     RestorePoint,
     RestoreWarning,
-    check_versioning,
     history_start_ms,
 )
 from garage_lite.core.store.restore_plan import GoingBack, Missed, Placement, Rules
+from garage_lite.core.store.timeline import NEVER_MS
 from garage_lite.core.store.undo_plan import Reach, Undo
-from garage_lite.core.store.versions.placing import Place, Placer
 from garage_lite.core.store.versions.recovery import NO_ROOM
 from garage_lite.core.store.versions.scan import START, page_after
-from garage_lite.core.store.versions.timeline import NEVER_MS, ORIGIN, origin_for_copy
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
@@ -75,10 +64,11 @@ from garage_lite.core.workers.restore_progress import (
     settle_alerts,
 )
 from garage_lite.services.backup.files.chosen import Chosen, ChosenSource, OwnBucket, in_place
-from garage_lite.services.backup.files.export_source import BackupExportSource, backup_source
+from garage_lite.services.backup.files.export_source import backup_source
 from garage_lite.services.backup.files.past import generations_around, past_source
 from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.files.undo import generations_since, undo_source
+from garage_lite.services.backup.files.writing import Outcome, Result, Source, VersionWriter
 from garage_lite.services.backup.generations import choose, format_utc
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationUnreachable
@@ -95,42 +85,11 @@ from garage_lite.services.export.source import (
     prefetched_bytes,
 )
 
-Source = BackupExportSource | ChosenSource
 _CONCURRENT_OBJECTS: Final = 4
 _ATTEMPTS: Final = 5
 _REPAIR_BLOCKS: Final = 768
 """With the next batch of `absent_blocks`, that is the most that one request may name."""
-_DIFFERS: Final = (
-    "its present content can't be read, and is not in the backup; --overwrite replaces it with the"
-    " backup's older content"
-)
 _KEPT: Final = "Some objects were written or deleted after the restore began, and stay as they are."
-_SSE_C: Final = (
-    "it is encrypted with SSE-C; get it with `garage-lite export --from-backup --sse-c-key-file`"
-)
-
-
-class _BackupBody:
-    """The content of an object in a backup, whose blocks are verified as they are read."""
-
-    digests: frozenset[DigestSpec] = frozenset()
-
-    def __init__(
-        self, version: ObjectVersion, chunks: AsyncIterator[Buffer], report: Callable[[int], None]
-    ) -> None:
-        self._report, self._read = report, 0
-        self.size, self._checksum, self._chunks = version.size, version.meta.checksum, chunks
-
-    async def read(self) -> bytes:
-        chunk = bytes(await anext(self._chunks, b""))
-        self._read += len(chunk)
-        self._report(self._read)
-        return chunk
-
-    def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
-        if size != self.size:
-            raise Unreadable(f"the backup has {size} of its {self.size} bytes")
-        return self._checksum
 
 
 @dataclass(slots=True)
@@ -174,6 +133,8 @@ class FileRestoreJob(BucketJob):
     log = logging.getLogger(__name__)
     busy_message = "A restore from a backup into this bucket is running."
     is_cooperative = False
+    _writer: VersionWriter
+    """Set when the backup has been opened."""
 
     def __init__(
         self,
@@ -195,8 +156,6 @@ class FileRestoreJob(BucketJob):
         for action in ("restored", "kept", "notSent"):
             self.tally(action)
         self._scanning = RestoreProgress(Phase.BACKUP)
-        self._room: int | None = None
-        """For a preview, the bytes that its quota leaves."""
 
     @property
     def scan(self) -> RestoreProgress:
@@ -338,10 +297,6 @@ class FileRestoreJob(BucketJob):
             self.position.has_backup_days = True
         if not self.is_preview:
             await source.load_data()
-        elif not self.request.overwrite:
-            self._room = min(
-                await self.services.objects.storage.quotas.room(self._target), default=None
-            )
 
     async def run(self) -> None:
         """Continue from the position."""
@@ -390,6 +345,10 @@ class FileRestoreJob(BucketJob):
                     yield entry
 
     async def _restore_all(self, source: Source) -> None:
+        self._writer = VersionWriter(self, self.request, source, self._rules(), self._note_read)
+        if self.is_preview and self.request.history and not self.request.overwrite:
+            room = await self.services.objects.storage.quotas.room(self._target)
+            self._writer.room = min(room, default=None)
         total = self.position.done_bytes
         async for entry in self._remaining(source):
             total += _size_of(entry)
@@ -479,13 +438,12 @@ class FileRestoreJob(BucketJob):
 
     async def _restore_version(self, source: Source, chosen: Chosen, is_taken: bool) -> bool:
         """Return whether it restores the version. Raises the errors that would recur for all."""
-        entry, clock = chosen.entry, self.services.clock
-        is_later = partial(self.confirmed.is_before, clock=clock)
-        placer = Placer(self.services.objects, self._rules(), is_later)
+        entry = chosen.entry
+        restore = partial(
+            self._writer.restore, chosen, is_taken=is_taken, was_damaged=entry.key in self._damaged
+        )
         try:
-            async with placer.holding(self._target, entry.key):
-                copy = partial(self._copy, source, chosen, entry.key, placer, is_taken)
-                return await self.step(copy, _ATTEMPTS)
+            result = await self.step(restore, _ATTEMPTS)
         except (PreconditionFailed, NoSuchKey):
             self._fail(entry.key, "a client changed it during the restore")
         except NoSuchBucket:
@@ -502,129 +460,32 @@ class FileRestoreJob(BucketJob):
             self.skipped.append(f"{key_text(entry.key)}: {error}")
         except Unreadable as error:
             self._fail(entry.key, str(error))
+        else:
+            self._count(source, chosen, result)
+            return result.outcome is Outcome.RESTORED
         return False
 
-    def _is_state_of_then(self, source: Source, newest: ObjectVersion, chosen: Chosen) -> bool:
-        """Return whether the key was last changed after the backup, but before the chosen time."""
-        is_own = isinstance(source, ChosenSource) and source.bucket.id == self.bucket
-        changed_ms = max(newest.mtime_ms, renamed_ms(newest.attributes))
-        to_ms = self.request.to_ms or 0
-        return (
-            is_own
-            and chosen.made_ms <= to_ms
-            and chosen.entry.version.mtime_ms < changed_ms <= to_ms
-        )
-
-    async def _copy(
-        self, source: Source, chosen: Chosen, key: bytes, placer: Placer, is_taken: bool
-    ) -> bool:
-        """Compare a version with what the key holds, and restore it if the request says so."""
-        objects, request, saved = self.services.objects, self.request, chosen.entry.version
-        newest = await objects.newest(self.bucket, key)
-        current = newest if newest and newest.has_data else None
-        is_same = current is not None and current.etag_text == saved.etag_text
-        was_damaged = key in self._damaged
-        is_whole = not (current and was_damaged) or await has_content(
-            objects.storage, self.bucket, current
-        )
-        if is_same and is_whole and was_damaged:
-            self.tally("restored").add(key, saved.size)
-            return True
-        if newest and is_whole and (is_same or self._is_state_of_then(source, newest, chosen)):
-            self.report.unchanged += newest.has_data
-            self.scan.files_back += is_same and saved.size > 0
-            return False
-        if request.new_folder and key == chosen.entry.key and not is_same:
-            return await self._copy(source, chosen, request.in_new_folder(key), placer, is_taken)
-        if current is None and chosen.wanted.only_if_overwritten:
-            place = Place(Placement.STAYS, key, newest)
-        elif is_same or (current is None and not is_taken):
-            place = Place(Placement.FREE, key, newest)
-        elif request.keeps_replaced or (request.overwrite and request.history):
-            wanted = chosen.wanted if source.bucket.id == self.bucket else in_place(chosen.entry)
-            place = await placer.find(self._target, wanted, saved, is_taken=is_taken)
-        elif request.overwrite:
-            place = Place(Placement.REPLACE, key, newest)
-        elif not (is_whole or self._is_changed_since(newest, saved)):
-            raise Unreadable(_DIFFERS)
-        else:
-            self._keep(key, newest or saved, is_later=self._is_changed_since(newest, saved))
-            return False
-        return await self._put_back(source, chosen, place)
-
-    def _is_changed_since(self, newest: ObjectVersion | None, saved: ObjectVersion) -> bool:
-        if newest is None or (newest.has_data and newest.etag_text == saved.etag_text):
-            return False
-        return self.confirmed.is_before(newest, self.services.clock)
-
-    def _keep(self, key: bytes, kept: ObjectVersion, *, is_later: bool) -> None:
-        self.tally("kept").add(key, kept.size)
-        if is_later:
-            self._warn("later", [_KEPT])
-            self.skipped.append(f"{key_text(key)}: {LATER}")
-
-    async def _put_back(self, source: Source, chosen: Chosen, place: Place) -> bool:
-        entry, wanted, saved = chosen.entry, chosen.wanted, chosen.entry.version
-        if not place.needs_write:
-            self.report.unchanged += 1
-            self.scan.files_back += place.placement is Placement.IS_BACK and saved.size > 0
-            return False
-        if wanted.is_suspect:
-            self.tally(Missed.SUSPECT).add(wanted.path, saved.size)
-            return False
-        if self._is_changed_since(place.newest, saved) or self.is_after_confirmation(
-            wanted.lost_ms
-        ):
-            self._keep(place.key, place.newest or saved, is_later=True)
-            return False
-        is_doubtful = source.may_be_outdated(entry)
-        if is_doubtful and place.placement is Placement.REPLACE:
-            raise Unreadable("damage may hide a newer version of it, so it replaces nothing")
-        check_readers(self.services, self._target, wanted, saved, place.key)
-        await self._write(source, chosen, place)
-        if not (self.request.history and place.key.endswith(b"/")):  # People count only files.
-            count_restored(self, self.scan, wanted, place)
-        if is_doubtful:
-            self.skipped.append(
-                f"{key_text(place.key)}: restored, but it may be out of date or deleted"
-            )
-        return True
-
-    async def _write(self, source: Source, chosen: Chosen, place: Place) -> None:
-        services, entry, saved = self.services, chosen.entry, chosen.entry.version
-        current = place.newest if place.newest and place.newest.has_data else None
-        if saved.meta.needs_customer_key:
-            raise Unreadable(_SSE_C)
-        bucket = await services.catalog.confirmed_bucket(self.bucket)
-        if current and self.request.keeps_replaced:
-            check_versioning(bucket)
-        if self._room is not None:
-            if saved.size > self._room:
-                raise QuotaExceeded
-            self._room -= saved.size
-        chunks = (await source.read(entry, False, None)).chunks
-        assert isinstance(chunks, AsyncGenerator)
-        acl = PRIVATE if saved.attributes.get(ACL_ATTRIBUTE) == PRIVATE else None  # For websites.
-        attributes = tags.initial_attributes(tags.from_attributes(saved.attributes))
-        if self.request.history:
-            origin = origin_for_copy(chosen.wanted.version, self._point)
-            attributes = attributes.set(ORIGIN, list(origin), 0)
-        request = PutRequest(
-            bucket,
-            place.key,
-            _BackupBody(saved, chunks, partial(self._note_read, entry.key)),
-            with_file_date(saved.headers, saved.mtime_ms)
-            if self.request.history
-            else saved.headers,
-            guard=WriteCondition(if_version=current) if current else WriteCondition("*"),
-            attributes=with_acl(attributes, bucket, acl),
-            sse_s3=saved.meta.encryption is not None,
-            origin=ImportOrigin(services.clock.now_ms(), (saved.etag, saved.parts)),
-            writer=recorded_in(bucket, NODE),
-        )
-        async with aclosing(chunks):
-            if not self.is_preview:
-                await services.objects.put(request)
+    def _count(self, source: Source, chosen: Chosen, result: Result) -> None:
+        outcome, place = result
+        size, name = chosen.entry.version.size, key_text(place.key)
+        match outcome:
+            case Outcome.RESTORED:
+                if not (self.request.history and place.key.endswith(b"/")):  # People count files.
+                    count_restored(self, self.scan, chosen.wanted, place)
+                if source.may_be_outdated(chosen.entry):
+                    self.skipped.append(f"{name}: restored, but it may be out of date or deleted")
+            case Outcome.REPAIRED:
+                self.tally("restored").add(place.key, size)
+            case Outcome.UNCHANGED:
+                self.report.unchanged += place.newest is not None and place.newest.has_data
+                self.scan.files_back += place.placement is Placement.IS_BACK and size > 0
+            case Outcome.SUSPECT:
+                self.tally(Missed.SUSPECT).add(place.key, size)
+            case Outcome.KEPT | Outcome.LATER:
+                self.tally("kept").add(place.key, place.newest.size if place.newest else 0)
+                if outcome is Outcome.LATER:
+                    self._warn("later", [_KEPT])
+                    self.skipped.append(f"{name}: {LATER}")
 
 
 def _size_of(entry: Entry | DamagedEntry) -> int:

@@ -20,8 +20,8 @@ from garage_lite.core.store.restore_plan import (
     KeyPlan,
     PlanReader,
 )
+from garage_lite.core.store.timeline import identity_of, origin_of
 from garage_lite.core.store.undo_plan import Reach, Undo, UndoPlan, add_days
-from garage_lite.core.store.versions.timeline import identity_of, origin_of
 from garage_lite.services.backup.files.chosen import (
     ChosenSource,
     OwnBucket,
