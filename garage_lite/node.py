@@ -294,8 +294,7 @@ async def _start_services(
     metadata, tables, layout = sync.store, sync.tables, sync.layout
     boot, state, marks = entropy.token(16), opened.state, opened.marks
     hashing = stop.enter_context(ThreadPool(HASHING_THREADS, "hash"))
-    budget = MemoryBudget(config.block_ram_buffer_max)
-    options = _store_options(config)
+    budget, options = MemoryBudget(config.block_ram_buffer_max), _store_options(config)
     catalog = await CatalogCache.load(tables)
     await _pause_restored_rules(marks, catalog, state)
     keyring = _start_keyring(stop, config, platform, catalog, sync, features)

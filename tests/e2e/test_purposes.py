@@ -13,6 +13,7 @@ from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, opened, picture
 from tests.e2e.wizard_pages import ICON, box, open_options
 from tests.support.process import Key
+from tests.web.console.visitor import Visitor
 
 __all__ = ["box"]
 
@@ -43,6 +44,12 @@ def test_a_deleted_file_is_kept_for_30_days(browser, box):
         version = s3.list_object_versions(**bucket)["Versions"][0]["VersionId"]
         with pytest.raises(ClientError, match="AccessDenied"):
             s3.delete_object(**bucket, Key="cat", VersionId=version)
+        for name in map(str, range(25)):  # The program prunes.
+            s3.put_object(**bucket, Key=name, Body=name.encode())
+            s3.delete_object(**bucket, Key=name)
+    admin = Visitor(box)
+    admin.log_in("admin", PASSWORD)
+    assert admin.ask("GET", "/api/mass-changes") == []
     owner = box.create_key("owner")
     box.cli("bucket", "allow", "--owner", bucket["Bucket"], "--key", owner.access_key)
     with closing(boto_client(Site(box.endpoint, owner))) as s3:

@@ -5,12 +5,16 @@ from collections import Counter
 import pytest
 
 from garage_lite.core.crdt import Lww
+from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.authors import Period
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.changes.bursts import Burst
 from garage_lite.core.model.changes.copies import Copy, RecentCopies
 from garage_lite.core.model.changes.counting import Recent
 from garage_lite.core.model.changes.record import Decision, Record, fitted
-from garage_lite.core.model.mass_changes import alerts_of
+from garage_lite.core.model.changes.watching import is_watched_by_default
+from garage_lite.core.model.lifecycle import bin_document
+from garage_lite.core.model.mass_changes import alerts_of, may_have_lost_versions
 from garage_lite.core.model.settings import Setting
 
 HOUR_MS = 3_600_000
@@ -91,6 +95,21 @@ def test_copies_are_remembered_for_a_day_in_bounded_space():
         copies.add(number, copy)
     assert [copies.take(number, 1) for number in (0, 3000, 3000)] == [None, copy, None]
     assert copies.take(7999, 25 * HOUR_MS) is None
+
+
+@pytest.mark.parametrize(
+    ("versioning", "tags", "expected"),
+    [(0, None, False), (1, None, True), (1, [["garage-lite:friend-of", "ab"]], False)],
+)
+def test_a_plain_key_is_watched_with_a_bin_except_in_a_friends_backup(versioning, tags, expected):
+    bucket = Bucket(b"b", 0, versioning=Lww(1, versioning), tags=Lww(1, tags))
+    assert is_watched_by_default(AccessKey("key", "", 0), bucket, has_members=False) == expected
+
+
+def test_versions_may_be_gone_once_the_bins_period_has_passed():
+    bucket = Bucket(b"b", 0, versioning=Lww(1, 1), lifecycle=Lww(1, bin_document(30)))
+    assert not may_have_lost_versions(burst(1, 30), bucket, 29 * 24 * HOUR_MS)
+    assert may_have_lost_versions(burst(1, 30), bucket, 31 * 24 * HOUR_MS)
 
 
 def test_few_names_are_remembered():

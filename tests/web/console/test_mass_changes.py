@@ -263,7 +263,7 @@ def test_only_a_new_key_of_a_vault_is_exempt(node, admin):
         assert [each["watched"] for each in found["buckets"]] == [is_watched]
 
 
-@pytest.mark.parametrize("way", ["markers", "copies", "going back", "drive"])
+@pytest.mark.parametrize("way", ["markers", "copies", "going back", "undo", "drive"])
 def test_it_ends_when_the_files_are_back(node, member, way):
     home = Home(node, member, True)
     originals = home.s3("list_object_versions")["Versions"]
@@ -271,6 +271,9 @@ def test_it_ends_when_the_files_are_back(node, member, way):
     (alert,) = home.alerts()
     if way == "going back":
         node.cli("bucket", "restore", home.name, "--to", alert["before"], "--yes")
+    if way == "undo":
+        undo = {"bucketId": home.id, "to": alert["before"], "by": alert["by"], "confirm": True}
+        node.asked("RestoreBucket", undo)
     for each in home.s3("list_object_versions").get("DeleteMarkers", originals):
         version = {"Key": each["Key"], "VersionId": each["VersionId"]}
         if way == "markers":
@@ -336,5 +339,7 @@ def test_any_key_counts_in_a_shared_bucket_whose_bin_only_an_owner_can_then_empt
         empty = "POST", f"/api/objects/{space.id}/bin/empty", {"password": OWN_PASSWORD}
         assert b"Many files" in member.call(*empty).body and space.history(PATHS[0])
         node.asked("AllowBucketAccount", grant | {"access": "owner"})
-        assert space.id in str(member.ask("GET", "/api/mass-changes"))
+        (alert,) = alerts_for(member, space.id)
+        stop = "POST", "/api/mass-changes/answer", {"id": alert["id"], "stopWatching": True}
+        assert not alert["canUnwatch"] and member.call(*stop).status == 403
         assert member.ask(*empty)["versions"] == FILES
