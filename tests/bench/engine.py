@@ -528,7 +528,7 @@ def measure_preview(bench: Bench) -> None:
             "versions": {"originals": True, "keepNew": True},
             "a backup": backup | {"keepReplaced": True},
         }
-        scopes = {"an Undo": {"by": node.key.id}, "going back": {"prefix": folder}}
+        scopes = {"an Undo": {"by": node.key.access_key}, "going back": {"prefix": folder}}
         for (source, options), (kind, scope) in product(sources.items(), scopes.items()):
             title = f"{kind} from {source}"
             assert run_preview(bench, probe, title, request | options | scope) == len(lost)

@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.access.settings import Block, acl_of, blocks
+from garage_lite.core.model.authors import NODE, author_of
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.former_names import (
@@ -44,6 +45,7 @@ from garage_lite.core.store.timeline import (
     Change,
     EndReader,
     identity_of,
+    marks_move_of,
     origin_of,
 )
 
@@ -64,8 +66,8 @@ class Wanted(NamedTuple):
     is_new_there: bool = False
     """Whether it may never have been current under `path`, so that its readers must be checked."""
     only_if_overwritten: bool = False
-    """Whether it was only renamed to a safety copy. That is an overwrite once `path` has other
-    content, and otherwise an ordinary rename."""
+    """Whether it was only renamed to a safety copy. That is an overwrite once `path` has had
+    other content, and otherwise an ordinary rename."""
     is_suspect: bool = False
     """Whether it may be damaged, so that it is only counted."""
     is_unattributed: bool = False
@@ -318,17 +320,31 @@ class Occupant(NamedTuple):
     """Whether this restore has put it there."""
 
 
-def placement(wanted: Wanted, occupant: Occupant | None, rules: Rules) -> Placement:
-    """Decide what happens at the path of a wanted version."""
-    if occupant is None:
-        return Placement.STAYS if wanted.only_if_overwritten else Placement.FREE
+def placement_if_free(wanted: Wanted, marker: ObjectVersion | None) -> Placement:
+    """Decide what happens at a path that has no file. `marker` is its delete marker."""
+    has_had_other_file = marker is not None and not marks_move_of(marker, wanted.version)
+    is_only_renamed = wanted.only_if_overwritten and not has_had_other_file
+    return Placement.STAYS if is_only_renamed else Placement.FREE
+
+
+def placement_if_taken(wanted: Wanted) -> Placement:
+    """Decide what happens at a path that another file gets or keeps."""
+    if wanted.path.endswith(b"/"):
+        return Placement.IS_BACK
+    return Placement.STAYS if wanted.only_if_overwritten else Placement.BESIDE
+
+
+def placement(wanted: Wanted, occupant: Occupant, rules: Rules) -> Placement:
+    """Decide what happens at a path that has a file."""
     if occupant.is_equivalent and not would_go_to_bin(wanted, occupant.version, rules):
         return Placement.IS_BACK
     if not occupant.is_just_restored and _may_replace(wanted, occupant.version, rules):
         return Placement.REPLACE
     if occupant.has_same_content:
         return Placement.IS_BACK
-    return Placement.STAYS if wanted.only_if_overwritten else Placement.BESIDE
+    if wanted.is_suspect and author_of(occupant.version.attributes) == NODE:
+        return Placement.IS_BACK  # A restore has brought back what the file had before the damage.
+    return placement_if_taken(wanted)
 
 
 def would_go_to_bin(wanted: Wanted, there: VersionEntry, rules: Rules) -> bool:

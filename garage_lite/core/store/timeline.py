@@ -21,7 +21,7 @@ from garage_lite.core.model.former_names import (
     renamed_ms,
 )
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
-from garage_lite.core.model.objects import MOVED, MOVED_VERSION, REPLACED_BY_RENAME
+from garage_lite.core.model.objects import MOVED, MOVED_VERSION, REPLACED_BY_RENAME, ObjectVersion
 from garage_lite.core.model.system_files import is_temp_file
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import RestorePoint
@@ -61,7 +61,7 @@ class MovedVersion(NamedTuple):
     written: Change
     etag: bytes | None
 
-    def is_same_as(self, entry: VersionEntry) -> bool:
+    def is_same_as(self, entry: VersionEntry | ObjectVersion) -> bool:
         return entry.mtime_ms == self.written.at_ms and self.etag in (None, entry.etag)
 
 
@@ -100,7 +100,12 @@ def identity_of(entry: VersionEntry) -> str:
     return blake2b(described, digest_size=12).hexdigest()
 
 
-def moved_version(marker: VersionEntry) -> MovedVersion | None:
+def marks_move_of(marker: ObjectVersion, version: VersionEntry | ObjectVersion) -> bool:
+    moved = moved_version(marker)
+    return moved is not None and moved.is_same_as(version)
+
+
+def moved_version(marker: VersionEntry | ObjectVersion) -> MovedVersion | None:
     dates = marker.attributes.get(MOVED)
     if not isinstance(dates, list):
         return None
@@ -125,15 +130,16 @@ class EndReader:
 
 
 def _end_of(entry: VersionEntry, above: VersionEntry, end_above: Change | None) -> Change:
-    end = _written_over(entry, above)
-    if arrival := _arrival_above(entry, above):
-        end = arrival
-    elif end_above is not None and end_above.at_ms < end.at_ms:
-        # Only a wrong clock dates versions out of order. Two can't have been current at once.
-        end = end._replace(at_ms=end_above.at_ms)
-    renamed = _replaced_by_rename(entry)
+    end, renamed = _written_over(entry, above), _replaced_by_rename(entry)
     # A rename's record is outdated if the version became current again, and then got a successor.
-    return renamed if renamed is not None and renamed.at_ms >= end.at_ms else end
+    if renamed is not None and renamed.at_ms >= end.at_ms:
+        return renamed
+    if arrival := _arrival_above(entry, above):
+        return arrival
+    if end_above is not None and end_above.at_ms < end.at_ms:
+        # Only a wrong clock dates versions out of order. Two can't have been current at once.
+        return end._replace(at_ms=end_above.at_ms)
+    return end
 
 
 def _written_over(entry: VersionEntry, above: VersionEntry) -> Change:

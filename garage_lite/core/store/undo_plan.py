@@ -156,8 +156,8 @@ class _UndoKey(KeyPlanner):
     def __init__(self, undo: Undo, current: VersionEntry) -> None:
         super().__init__(UndoPlan(current))
         self._undo, self._since_ms = undo, undo.point.to_ms
-        self._kept: set[bytes] = set()
-        """The ETags of the newer versions that the author did not destroy, or that come back."""
+        self._kept_until: dict[bytes, int] = {}
+        """By ETag, until when the newer versions were current that the author did not destroy."""
         self._added: Wanted | None = None
         """The author's own oldest lost version so far, unless that has replaced another."""
         self._is_old_content = False
@@ -173,7 +173,7 @@ class _UndoKey(KeyPlanner):
         if loss is not None:
             self._consider_loss(loss)
         elif end is None or end.by != NODE:  # Going back to a later time may have replaced it.
-            self._keep(entry.etag)
+            self._keep(entry.etag, end.at_ms if end else NEVER_MS)
 
     def _consider_marker(self, marker: VersionEntry) -> None:
         """The marker of a moved version stands in for that version."""
@@ -181,18 +181,21 @@ class _UndoKey(KeyPlanner):
         if moved is None:
             return
         move = Change(marker.mtime_ms, author_of(marker.attributes))
-        if not self._undo.includes(move, marker.key):
-            self._keep(moved.etag)
-        elif (
-            added
-            and moved.written.at_ms < saved_ms(added.version)
-            and not moved.is_same_as(added.version)
-        ):
-            self._added = None
+        is_own_move = self._undo.includes(move, marker.key)
+        if not is_own_move or moved.written.by == NODE:  # A restored copy has a plan of its own.
+            self._keep(moved.etag, move.at_ms)
+        if is_own_move and added and not moved.is_same_as(added.version):
+            has_replaced_it = moved.written.at_ms < saved_ms(added.version)
+            self._added = None if has_replaced_it else added
 
-    def _keep(self, etag: bytes | None) -> None:
-        if etag is not None and len(self._kept) < _CONTENTS_MAX:
-            self._kept.add(etag)
+    def _keep(self, etag: bytes | None, until_ms: int) -> None:
+        if etag is not None and len(self._kept_until) < _CONTENTS_MAX:
+            self._kept_until[etag] = max(until_ms, self._kept_until.get(etag, 0))
+
+    def _is_back(self, loss: _Loss) -> bool:
+        """Return whether the content has been current again since its loss, or is about to be."""
+        is_here = self._kept_until.get(loss.version.etag, 0) > loss.change.at_ms
+        return is_here or loss.version.attributes.get(UNDONE) == loss.change.at_ms
 
     def _loss_of(self, version: VersionEntry, end: Change | None) -> _Loss | None:
         paths = former_paths(version.attributes, version.key)
@@ -215,7 +218,7 @@ class _UndoKey(KeyPlanner):
         is_recent = change.at_ms > self._since_ms
         if is_recent and version.size:
             self._added = None  # What the author wrote above this version was no new file.
-        if version.etag in self._kept or version.attributes.get(UNDONE) == change.at_ms:
+        if self._is_back(loss):
             self.plan.files_back += is_recent and version.size > 0
             return
         self._count(loss)
@@ -224,7 +227,7 @@ class _UndoKey(KeyPlanner):
         if self._undo.includes(content_written(version), version.key):
             self._added = self._added or self._as_added_file(loss)
         else:
-            self._keep(version.etag)
+            self._keep(version.etag, NEVER_MS)
             self.plan.want(self._wanted(loss, self._paths_since(loss, self._since_ms)[0]))
 
     def _paths_since(self, loss: _Loss, since_ms: int) -> Sequence[FormerPath]:

@@ -78,6 +78,7 @@ HISTORIES = {
         "a.jpg=1, a.jpg.e=y",
     ),
     "saved twice": ("a.doc=1", "a.doc>a.bak a.doc=x a.doc=y", "a.bak=1, a.doc=1"),
+    "the same content was there earlier": ("a=1 b=1 b:b=2", "b>a", "a=2, a (2)=1"),
     "the time is inside a save": ("a=1 n.tmp=x", "n.tmp>a", "a=1"),
 }
 """The steps before the chosen time and after it, and the files after the Undo."""
@@ -99,7 +100,7 @@ def test_the_rules(space, source):
     )
     preview, job = (undo(space, to, source, confirm=each) for each in (False, True))
     assert files(space) == expected
-    assert preview["beside"]["objects"] == job["beside"]["objects"] == 4
+    assert preview["beside"]["objects"] == job["beside"]["objects"] == 5
     assert counts(undo(space, to, source)) == (0, 0, 0)
 
 
@@ -122,6 +123,11 @@ def test_an_earlier_time_replaces_what_a_later_one_brought_back(space):
     for to, expected in ((second, "a=x"), (since, "a=1"), (second, "a=1")):
         undo(space, to)
         assert listed(space) == expected
+
+
+def test_a_deleted_document_comes_back_although_its_safety_copy_is_there(space):
+    undo(space, play(space, "a.doc=1 T a.doc>a.bak a.doc=x -a.doc"))
+    assert listed(space) == "a.bak=1, a.doc=1"
 
 
 def test_only_its_own_added_files_go_to_the_bin(space):

@@ -21,6 +21,8 @@ from garage_lite.core.store.restore_plan import (
     is_equivalent,
     numbered_names,
     placement,
+    placement_if_free,
+    placement_if_taken,
     would_go_to_bin,
 )
 from garage_lite.core.store.timeline import origin_of
@@ -64,22 +66,18 @@ class Placer:
         """
         newest = await self._objects.newest(bucket.id, wanted.path)
         if is_taken:
-            found = Placement.STAYS if wanted.only_if_overwritten else Placement.BESIDE
+            found = placement_if_taken(wanted)
+        elif newest is None or not newest.has_data:
+            found = placement_if_free(wanted, newest)
         else:
             found = placement(wanted, self._occupant(bucket, wanted, source, newest), self.rules)
-        # What is suspect is only missing as long as nothing better has its name.
-        is_folder = wanted.path.endswith(b"/")
-        if found is Placement.BESIDE and (wanted.is_suspect or is_folder):
-            found = Placement.IS_BACK
         if found is Placement.BESIDE:
             return await self._beside(bucket, wanted, source)
         return Place(found, wanted.path, newest)
 
     def _occupant(
-        self, bucket: Bucket, wanted: Wanted, source: ObjectVersion, newest: ObjectVersion | None
-    ) -> Occupant | None:
-        if newest is None or not newest.has_data:
-            return None
+        self, bucket: Bucket, wanted: Wanted, source: ObjectVersion, newest: ObjectVersion
+    ) -> Occupant:
         there = version_entry(wanted.path, newest, is_latest=True)
         return Occupant(
             there,

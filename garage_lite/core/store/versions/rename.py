@@ -240,7 +240,7 @@ class _Rename:
         """Decide how the history joins the versions that the new name has."""
         request, origins = self._request, {version.id: version for version in newest}
         first: ObjectVersion | None = None
-        last_beside_first, last_newer = survey.lowest, current.timestamp
+        last_beside_first, returned = survey.lowest, plan.ReturnPlace(survey.head, current)
         async with aclosing(self._history(self._target)) as history:
             async for version, is_live in history:
                 origin = plan.origin_of(version)
@@ -249,8 +249,8 @@ class _Rename:
                     survey.copies.setdefault(origin, version)
                 if first is not None and plan.is_same_place(first.timestamp, version.timestamp):
                     last_beside_first = version.timestamp
-                if is_live and plan.came_after(version, survey.head):
-                    last_newer = min(last_newer, version.timestamp)
+                if is_live:
+                    returned.add(version)
                 survey.lowest = min(survey.lowest, version.timestamp)
         if first is not None:
             started = next(one for one in newest if survey.copies.get(one.id) is first)
@@ -269,7 +269,7 @@ class _Rename:
         if request.keeps and survey.head.has_data and request.keeps(survey.head, current):
             raise RenameRefused(Obstacle.NEWER)
         survey.is_below = self._options.is_old or not survey.head.has_data
-        survey.lowest = last_newer if self._options.is_old else survey.lowest
+        survey.lowest = returned.below if self._options.is_old else survey.lowest
         may_expire = plan.expires_old_versions(request.bucket, request.target)
         features = self._storage.features
         is_supported = features is None or features.may_store(Feature.JOINED_HISTORIES)

@@ -34,7 +34,6 @@ from garage_lite.core.model.former_names import (
     FORMER_PATHS,
     FormerName,
     FormerPath,
-    renamed_ms,
     with_former_name,
     with_former_path,
 )
@@ -51,7 +50,7 @@ from garage_lite.core.model.objects import (
     VersionKind,
 )
 from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
-from garage_lite.core.store.timeline import RESTORED_FROM
+from garage_lite.core.store.timeline import RESTORED_FROM, marks_move_of
 
 _POSITION_BYTES: Final = 4
 TOKEN_BYTES: Final = VERSION_ID_BYTES - _POSITION_BYTES
@@ -100,7 +99,7 @@ class Options(NamedTuple):
     which a delete marker then replaces."""
     renamed_by: tuple[str | None, str, bool] | None = None
     is_old: bool = False
-    """Whether they become old versions of the new name, in the place that their date suggests."""
+    """Whether they become old versions of the new name, at their `ReturnPlace`."""
 
     def headers_for(self, stored: Headers) -> Headers:
         return (*stored, *(each for each in self.headers if each[0] not in dict(stored)))
@@ -146,10 +145,26 @@ def is_in_the_way(request: RenameRequest, head: ObjectVersion, there: ObjectVers
     return head.has_data and there.has_data and not (request.replace or is_folder)
 
 
-def came_after(version: ObjectVersion, returning: ObjectVersion) -> bool:
-    """Return whether a version stays above a safety copy that returns to its document."""
-    is_moved_here_since = renamed_ms(version.attributes) > renamed_ms(returning.attributes)
-    return version.has_data and (version.mtime_ms > returning.mtime_ms or is_moved_here_since)
+class ReturnPlace:
+    """Finds where a safety copy returns among the live versions of its document.
+
+    That is just above the delete marker that it left. Without one, it is below the later versions.
+    """
+
+    def __init__(self, returning: ObjectVersion, current: ObjectVersion) -> None:
+        self._returning = returning
+        self.below = self._previous = current.timestamp
+        self._has_marker = False
+
+    def add(self, version: ObjectVersion) -> None:
+        """Take the next version, beginning with the current one."""
+        if self._has_marker:
+            return
+        if marks_move_of(version, self._returning):
+            self.below, self._has_marker = self._previous, True
+        elif version.has_data and version.mtime_ms > self._returning.mtime_ms:
+            self.below = min(self.below, version.timestamp)
+        self._previous = min(self._previous, version.timestamp)
 
 
 def expires_old_versions(bucket: Bucket, key: bytes) -> bool:

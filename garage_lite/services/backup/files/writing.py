@@ -30,7 +30,7 @@ from garage_lite.core.store.objects.requests import ImportOrigin, PutRequest, Wr
 from garage_lite.core.store.restore_checks import (
     check_versioning,
 )
-from garage_lite.core.store.restore_plan import Placement, Rules
+from garage_lite.core.store.restore_plan import Placement, Rules, placement_if_free
 from garage_lite.core.store.timeline import ORIGIN, origin_for_copy
 from garage_lite.core.store.versions.placing import Place, Placer
 from garage_lite.core.workers.bucket_jobs import BucketJob
@@ -161,9 +161,8 @@ class VersionWriter:
             is_own = self._source.bucket.id == bucket.id
             wanted = chosen.wanted if is_own else in_place(chosen.entry)
             return await self._placer.find(bucket, wanted, chosen.entry.version, is_taken=is_taken)
-        if chosen.wanted.only_if_overwritten:
-            return untouched
-        return untouched._replace(placement=Placement.FREE if is_free else Placement.REPLACE)
+        found = placement_if_free(chosen.wanted, untouched.newest) if is_free else Placement.REPLACE
+        return untouched._replace(placement=found)
 
     def _is_state_of_then(self, newest: ObjectVersion, chosen: Chosen) -> bool:
         """Return whether the key was last changed after the backup, but before the chosen time."""
