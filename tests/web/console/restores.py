@@ -148,7 +148,8 @@ def empty_history(space):
     admin.ask("POST", f"/api/objects/{space.id}/bin/empty", {"history": True, "password": PASSWORD})
 
 
-def deny(space, action, path):
+def deny(space, action, path, condition=None):
     resource = f"arn:aws:s3:::{space.name}/{path}"
     statement = {"Effect": "Deny", "Principal": "*", "Action": action, "Resource": resource}
+    statement |= {"Condition": condition} if condition else {}
     space.s3("put_bucket_policy", Policy=json.dumps({"Statement": [statement]}))

@@ -113,10 +113,36 @@ def test_a_plain_restore_shows_a_version_to_nobody_new(space, is_shared):
     assert (job["failed"], listed(space)) == expected
 
 
-def test_a_numbered_name_escapes_no_policy(space):
+@pytest.mark.parametrize("source", ["versions", pytest.param("backup", marks=medium)])
+@pytest.mark.parametrize("condition", [None, {"NotIpAddress": {"aws:SourceIp": "192.0.2.0/24"}}])
+def test_a_numbered_name_escapes_no_policy(space, source, condition, request):
+    disk = request.getfixturevalue("disk") if source == "backup" else None
     to = play(space, "secret.txt=1 other.txt=2 T other.txt>secret.txt")
-    deny(space, "s3:GetObject", "secret.txt")
-    assert counts(go_back(space, to)) == (0, 0, 1) and space.keys() == ["secret.txt"]
+    if disk:
+        back_up(space.node, disk)
+    deny(space, "s3:GetObject", "secret.txt", condition)
+    assert counts(go_back(space, to, disk)) == (0, 0, 1) and space.keys() == ["secret.txt"]
+
+
+def test_a_restored_file_that_was_then_moved_stays(space):
+    go_back(space, to := play(space, "a=1 T a=x"))
+    play(space, "a>b")
+    assert counts(go_back(space, to)) == (0, 0, 0) and listed(space) == "b=1"
+
+
+def test_a_restore_keeps_the_record_of_a_move(space):
+    first, second = play(space, "a.jpg=1 T a.jpg=2"), play(space, "T a.jpg>a.jpg.e a.jpg.e=x")
+    go_back(space, first)
+    go_back(space, second, keepNew=False)
+    assert listed(space) == "a.jpg=2"
+
+
+@medium
+def test_a_backup_replaces_the_version_that_a_permanent_deletion_made_current(space, disk):
+    to = play(space, "a=1 a=2 T")
+    back_up(space.node, disk)
+    space.s3("delete_object", Key="a", VersionId=space.s3("head_object", Key="a")["VersionId"])
+    assert counts(go_back(space, to, disk)) == (1, 1, 0) and listed(space) == "a=2"
 
 
 def test_a_file_without_a_version_is_counted(space):

@@ -4,6 +4,7 @@ from datetime import datetime
 
 import pytest
 
+from tests.e2e.browser import PASSWORD
 from tests.web.console.dav.client import ENCRYPTED
 from tests.web.console.restores import (
     ADDED,
@@ -22,7 +23,7 @@ from tests.web.console.restores import (
     moment,
     play,
 )
-from tests.web.console.visitor import new_member
+from tests.web.console.visitor import Visitor, new_member
 
 medium = pytest.mark.tier("medium")
 
@@ -128,6 +129,54 @@ def test_an_earlier_time_replaces_what_a_later_one_brought_back(space):
 def test_a_deleted_document_comes_back_although_its_safety_copy_is_there(space):
     undo(space, play(space, "a.doc=1 T a.doc>a.bak a.doc=x -a.doc"))
     assert listed(space) == "a.bak=1, a.doc=1"
+
+
+def test_two_added_files_with_one_first_name_both_come_back(space):
+    undo(space, play(space, "T z=1 z>a -a z=2 -z"), keepNew=False)
+    assert sorted(files(space).values()) == ["1", "2"]
+
+
+def test_damage_whose_original_has_gone_is_not_taken_for_an_added_file(space):
+    to = play(space, "a=1 T a=x")
+    empty_history(space)
+    play(space, "-a")
+    assert undo(space, to)["suspect"]["examples"] == ["a"] and listed(space) == ""
+
+
+def test_it_works_after_going_back_to_a_damaged_state(space):
+    good, bad = play(space, "a=1 T a=x"), moment()
+    undo(space, good)
+    go_back(space, bad)
+    undo(space, good)
+    assert listed(space) == "a=1"
+
+
+def alerted(space):
+    admin = Visitor(space.node)
+    admin.log_in("", PASSWORD)
+    return {e["by"] for e in admin.ask("GET", "/api/mass-changes") if e["bucketId"] == space.id}
+
+
+@medium
+def test_the_later_of_two_alerts_is_undone_first(space):
+    names = [f"f{number}" for number in range(21)]
+    space.store(*names)
+    to = play(space, " ".join(["T", *(f"{name}=x{name} b:-{name}" for name in names)]))
+    assert len(alerted(space)) == 2
+    assert undo(space, to, key=space.other_key)["suspect"]["objects"] == 21
+    assert (listed(space), len(alerted(space))) == ("", 2)
+    undo(space, to)
+    assert files(space) == {name: name for name in names}
+    assert space.key["accessKeyId"] not in alerted(space)
+
+
+@medium
+def test_an_undo_that_leaves_a_file_out_ends_no_alert(space):
+    names = [f"f{number}" for number in range(21)]
+    space.store(*names, "large")
+    to = play(space, " ".join(["empty= T -empty large=x", *(f"-{name}" for name in names)]))
+    space.node.asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": 10}})
+    assert counts(undo(space, to)) == (22, 0, 1) and len(alerted(space)) == 1
 
 
 def test_only_its_own_added_files_go_to_the_bin(space):
