@@ -44,6 +44,7 @@ from garage_lite.core.store.timeline import (
     RESTORED_FROM,
     Change,
     EndReader,
+    all_paths,
     identity_of,
     marks_move_of,
     origin_of,
@@ -159,6 +160,10 @@ class Rules(ABC):
     def takes_back(self, current: VersionEntry) -> bool:
         """Return whether a current version is one of the changes that the restore is about."""
 
+    @abstractmethod
+    def may_be_added(self, current: VersionEntry) -> bool:
+        """Return whether it counts as a newer file, unless its key has an earlier state."""
+
 
 class PlanReader:
     """Turns the pages of a listing of versions into one plan for each key."""
@@ -203,12 +208,17 @@ def wanted_at(
         return in_place._replace(path=path)
     if not version.key.startswith(point.prefix):
         return None
-    was_current_here = end is None or renamed_ms(version.attributes) < end.at_ms
-    if path == version.key or was_current_here:
+    if path == version.key or _was_current_here(version, end):
         return in_place
     if point.originals and path is not None:
         return Missed.ELSEWHERE
     return in_place._replace(is_new_there=True)
+
+
+def _was_current_here(version: VersionEntry, end: Change | None) -> bool:
+    """Return whether the readers of a version's present key have been able to read it."""
+    arrivals = (each.since_ms for each in all_paths(version) if each.path == version.key)
+    return end is None or min(arrivals) < end.at_ms
 
 
 def as_safety_copy(current: VersionEntry, point: RestorePoint) -> Wanted | None:
@@ -234,6 +244,13 @@ class GoingBack(Rules):
             return origin.to_ms != to_ms
         source_ms: int = current.attributes.get(ORIGINAL_SINCE) or current.mtime_ms
         return source_ms > to_ms
+
+    def may_be_added(self, current: VersionEntry) -> bool:
+        origin = origin_of(current)
+        is_file_of_then = origin is not None and origin.written_ms <= self.point.to_ms < (
+            origin.lost_ms or 0
+        )
+        return self.takes_back(current) and not is_file_of_then
 
 
 class _GoingBackKey(KeyPlanner):
@@ -273,7 +290,7 @@ class _GoingBackKey(KeyPlanner):
         if self._is_gone and current.mtime_ms > point.to_ms:
             plan.miss(Missed.GONE, current)
         if not (point.keeps_new or current.is_marker or self._staying or plan.has_earlier_state):
-            plan.is_added = self._rules.takes_back(current)
+            plan.is_added = self._rules.may_be_added(current)
         return plan
 
     def _one_per_key(self) -> None:
@@ -351,7 +368,7 @@ def would_go_to_bin(wanted: Wanted, there: VersionEntry, rules: Rules) -> bool:
     """Return whether the plan of its own key takes a file for an added one. It can't then stand in
     for the wanted version, even with the same content."""
     is_other_key = there.key != wanted.version.key
-    return is_other_key and not rules.point.keeps_new and rules.takes_back(there)
+    return is_other_key and not rules.point.keeps_new and rules.may_be_added(there)
 
 
 def _may_replace(wanted: Wanted, there: VersionEntry, rules: Rules) -> bool:

@@ -51,6 +51,7 @@ class Origin(NamedTuple):
     key_digest: str
     written_ms: int
     written_by: str | None
+    lost_ms: int | None
     to_ms: int | None
     """The time that the restore went back to. None for an Undo."""
 
@@ -70,10 +71,12 @@ def origin_of(entry: VersionEntry) -> Origin | None:
     return None if fields is None else Origin(*fields[: len(Origin._fields)])
 
 
-def origin_for_copy(source: VersionEntry, point: RestorePoint) -> Origin:
+def origin_for_copy(source: VersionEntry, lost_ms: int | None, point: RestorePoint) -> Origin:
     to_ms = None if point.author else point.to_ms
     written = content_written(source)
-    return Origin(identity_of(source), digest_of(source.key), written.at_ms, written.by, to_ms)
+    return Origin(
+        identity_of(source), digest_of(source.key), written.at_ms, written.by, lost_ms, to_ms
+    )
 
 
 def content_written(entry: VersionEntry) -> Change:
@@ -156,8 +159,8 @@ def _arrival_above(entry: VersionEntry, above: VersionEntry) -> Change | None:
     """
     if FORMER_NAMES not in above.attributes.entries:
         return None
-    own_paths, arrival = _all_paths(entry), None
-    for path in _all_paths(above):
+    own_paths, arrival = all_paths(entry), None
+    for path in all_paths(above):
         since_ms = max(path.since_ms, above.mtime_ms, entry.mtime_ms)
         for own in own_paths:
             may_be_same = own.digest == path.digest or not (own.digest and path.digest)
@@ -167,7 +170,7 @@ def _arrival_above(entry: VersionEntry, above: VersionEntry) -> Change | None:
     return None
 
 
-def _all_paths(entry: VersionEntry) -> list[FormerPath]:
+def all_paths(entry: VersionEntry) -> list[FormerPath]:
     present = FormerPath(
         entry.key, renamed_ms(entry.attributes), NEVER_MS, digest=digest_of(entry.key)
     )

@@ -132,6 +132,9 @@ class Undo(Rules):
         last_renames = former_paths(current.attributes, current.key)[-1:]
         return all(self.is_author(each.renamed_by, current.key) for each in last_renames)
 
+    def may_be_added(self, current: VersionEntry) -> bool:
+        return self.takes_back(current) and origin_of(current) is None
+
 
 def _is_temporary(path: bytes | None) -> bool:
     """Return whether programs make such a file for themselves."""
@@ -307,6 +310,5 @@ class _UndoKey(KeyPlanner):
         if self._is_gone and undo.includes(content_written(current), current.key):
             plan.miss(Missed.GONE, current)
         if not (undo.point.keeps_new or current.is_marker or plan.has_earlier_state):
-            is_restored = origin_of(current) is not None or self._is_old_content
-            plan.is_added = undo.takes_back(current) and not is_restored
+            plan.is_added = undo.may_be_added(current) and not self._is_old_content
         return plan

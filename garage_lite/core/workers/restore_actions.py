@@ -209,7 +209,7 @@ class RestoreActions:
         self, bucket: Bucket, wanted: Wanted, source: ObjectVersion, key: bytes
     ) -> None:
         services, point, source_key = self._services, self._point, wanted.version.key
-        origin = origin_for_copy(wanted.version, point)
+        origin = origin_for_copy(wanted.version, wanted.lost_ms, point)
         await copy_to_current(
             services.objects,
             services.copies,

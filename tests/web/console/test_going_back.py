@@ -72,7 +72,8 @@ def test_a_file_that_was_dragged_over_another_is_kept_too(space):
 def test_a_folder_gets_the_files_that_it_had_and_no_others(space, source, request):
     disk = request.getfixturevalue("disk") if source == "backup" else None
     to = play(space, "a/ p/ z/ a/lease=secret p/1=1 p/2=2 p/3=3 z/4=4 z/5=5 T a/lease=redacted")
-    play(space, "a/lease>p/lease p/1>a/1 -a/1 p/2>z/2 z/2=x p/3>z/3 -z/4 z/5>p/5 -p/5")
+    play(space, "a/lease>p/lease p/1>a/1 -a/1 p/2>z/2 z/2=x p/3>z/3 -z/4 z/5>p/5")
+    play(space, "p/5>p/5~ p/5=x -p/5~ -p/5")
     if disk:
         back_up(space.node, disk)
         empty_history(space)

@@ -151,6 +151,12 @@ def test_it_works_after_going_back_to_a_damaged_state(space):
     assert listed(space) == "a=1"
 
 
+def test_going_back_does_not_take_its_copies_for_newer_files(space):
+    undo(space, to := play(space, "a=1 T a>r r=x"))
+    preview = go_back(space, to, confirm=False, keepNew=False)
+    assert (counts(preview), preview["deleted"]["examples"]) == ((0, 0, 0), ["r"])
+
+
 def alerted(space):
     admin = Visitor(space.node)
     admin.log_in("", PASSWORD)

@@ -86,11 +86,10 @@ class _Choice:
         source, identity = self._source, identity_of(entry)
         if end is None:
             # It is listed under its present key, so that a restore repairs its content there.
-            stays = Wanted(entry, entry.key, None)
-            wanted = as_safety_copy(entry, self._point) or stays
+            wanted = as_safety_copy(entry, self._point) or Wanted(entry, entry.key, None)
             source.revise(identity, wanted, self._rank(wanted))
             if origin := origin_of(entry):
-                source.revise(origin.identity, stays, self._rank(stays))
+                source.revise(origin.identity, wanted, self._rank(wanted))
         elif isinstance(found := self._wanted(entry, end), Wanted):
             source.revise(identity, found, self._rank(found))
         elif source.drop(identity) and found is not None:

@@ -211,7 +211,9 @@ class VersionWriter:
         attributes = tags.initial_attributes(tags.from_attributes(saved.attributes))
         headers = saved.headers
         if self._request.history:
-            origin = origin_for_copy(chosen.wanted.version, self._placer.rules.point)
+            origin = origin_for_copy(
+                chosen.wanted.version, chosen.wanted.lost_ms, self._placer.rules.point
+            )
             attributes = attributes.set(ORIGIN, list(origin), 0)
             headers = with_file_date(headers, saved.mtime_ms)
         return PutRequest(
