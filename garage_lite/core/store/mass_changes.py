@@ -214,9 +214,8 @@ class MassChanges:
         await self.records.share()
         for alert in self.alerts():
             change = alert.change
-            is_within = all(
-                period.covers(change.by, at) for at in (change.first_ms, change.last_ms)
-            )
+            # An alert begins with a request, which can be just before its first change is dated.
+            is_within = period.covers(change.by, change.last_ms)
             if change.bucket != bucket or not is_within or files_back < change.lost:
                 continue
             files_back -= change.lost

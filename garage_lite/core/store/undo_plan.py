@@ -98,6 +98,8 @@ class Reach(NamedTuple):
     """Versions that were lost before this time may be missing."""
     counted_ms: range = range(NEVER_MS)
     """The changes that count in its days. Another generation counts the others."""
+    is_backup: bool = False
+    """A generation does not show what has come back since it was made."""
 
 
 class Undo(Rules):
@@ -293,7 +295,8 @@ class _UndoKey(KeyPlanner):
         author = author_of(version.attributes)
         if not lasting or any(each.covers(author, saved_ms(version)) for each in undone):
             return
-        is_undecided = facts.accepted_until_ms < change.at_ms <= self._since_ms and not undone
+        may_be_back = bool(undone) and self._undo.reach.is_backup
+        is_undecided = facts.accepted_until_ms < change.at_ms <= self._since_ms and not may_be_back
         day = Day(
             since_ms=min(lasting[0].until_ms, change.at_ms, facts.now_ms) - 1,
             deleted=int(change.is_deletion),

@@ -183,6 +183,17 @@ def test_an_undo_that_leaves_a_file_out_ends_no_alert(space):
     to = play(space, " ".join(["empty= T -empty large=x", *(f"-{name}" for name in names)]))
     space.node.asked(f"UpdateBucket?id={space.id}", {"quotas": {"maxSize": 10}})
     assert counts(undo(space, to)) == (22, 0, 1) and len(alerted(space)) == 1
+    assert undo(space, moment(), confirm=False)["earlier"] == 1
+
+
+@medium
+def test_an_undo_from_the_day_of_an_alert_ends_it(space):
+    space.store(*(f"d/{number}" for number in range(21)))
+    play(space, "-d")
+    (day, *_) = undo(space, moment(), confirm=False)["days"]
+    assert len(alerted(space)) == 1
+    undo(space, day["since"])
+    assert not alerted(space)
 
 
 def test_only_its_own_added_files_go_to_the_bin(space):

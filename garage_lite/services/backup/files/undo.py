@@ -110,7 +110,9 @@ async def undo_source(
         for made_ms, generation in source.sources.items():
             settings = generation.bucket.settings
             start_ms = made_ms if settings is None else history_start_ms(settings, made_ms)
-            reach = Reach(start_ms, counted_ms=range(previous_ms, min(made_ms, own_start_ms)))
+            reach = Reach(
+                start_ms, counted_ms=range(previous_ms, min(made_ms, own_start_ms)), is_backup=True
+            )
             await _read(source, source.pages(made_ms, own), Undo(point, undo.facts, reach), made_ms)
             uncovered = point._replace(to_ms=max(previous_ms, point.to_ms))
             if not reaches(settings, uncovered, made_ms):
