@@ -205,6 +205,18 @@ def test_a_persons_undo_leaves_out_suspect_content_unless_asked(page, family):
     assert family.read(FILES[1]) == f"scrambled {FILES[1]}"
 
 
+def test_choosing_the_day_of_a_persons_alert_closes_it(page, family):
+    family.delete_as_zoe(*FILES)
+    until(family.alerts)
+    family.open()
+    expect(page.get_by_text("Person: zoe.")).to_be_visible()
+    press(page, "Undo")
+    page.get_by_role("radio", name="40 deleted").check()
+    confirm(page, "Restore now")
+    see(page, "The alert is closed.")
+    assert family.damaged() == []
+
+
 def test_a_key_is_unwatched_and_watched_again(page, family):
     family.scramble(FILES)
     until(family.alerts)

@@ -59,11 +59,13 @@ function Answer({ alert, label, reload, offersUnwatch }) {
 function Undo({ alert, reload, close }) {
   const { accessKeyId, bucketId } = alert;
   const [isDecided, decide] = useState(!accessKeyId);
+  const [isByFolder, setByFolder] = useState(!alert.hasVersions);
   const keys = useQuery((signal) => readAll("ListKeysInfo", signal), []);
   const isOutOfReach = accessKeyId && keys.data?.every((key) => key.accessKeyId !== accessKeyId);
   const name = authorName(alert);
-  const title = alert.hasVersions ? t("undo.title", { name }) : t("rewind.title");
-  const steps = (loaded) => html`<${Steps} ...${{ alert, loaded, reload }} />`;
+  const title = isByFolder ? t("rewind.title") : t("undo.title", { name });
+  const goBack = () => setByFolder(true);
+  const steps = (loaded) => html`<${Steps} ...${{ alert, loaded, reload, isByFolder, goBack }} />`;
   if (isDecided || isOutOfReach)
     return html`<${RestoreDialog} ...${{ title, bucketId, steps, close }}>
       ${isOutOfReach && !user.administrator && html`<${Notice} kind="warn">${t("mass.ask", { name })}<//>`}<//>`;
@@ -75,12 +77,12 @@ function Undo({ alert, reload, close }) {
 }
 
 /** Only versions record their author. Without them, the alert's folder goes back in time. */
-function Steps({ alert, loaded, reload }) {
+function Steps({ alert, loaded, reload, isByFolder, goBack }) {
   const { by, folder, before } = alert;
   const outcome = (job) => html`<${Outcome} key=${job?.id} alert=${alert} reload=${reload} />`;
-  if (alert.hasVersions && keepsVersions(loaded.bucket)) {
+  if (!isByFolder && keepsVersions(loaded.bucket)) {
     const author = { by, folder, name: authorName(alert) };
-    return html`<${UndoSteps} ...${loaded} author=${author} alert=${alert} outcome=${outcome} />`;
+    return html`<${UndoSteps} ...${loaded} ...${{ author, alert, outcome, goBack }} />`;
   }
   const isLate = (job) => Date.parse(job.to) > Date.parse(before);
   const check = (job) => html`

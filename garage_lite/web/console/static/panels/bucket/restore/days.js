@@ -3,10 +3,16 @@ import { ProgressBar } from "../../../parts/status.js";
 import { date, dateTime, t } from "../../../texts.js";
 import { html } from "../../../view.js";
 
+/** An alert can begin a moment before its first change, and ends only if the Undo covers all of it. */
+function startOf(day, alertTime) {
+  const isAlertDay = alertTime && date(alertTime) === date(day.since);
+  return isAlertDay && Date.parse(alertTime) < Date.parse(day.since) ? alertTime : day.since;
+}
+
 /** Return a report's days, newest first. After an Undo, only the earlier changes are left to choose. */
-function rowsOf({ days, preview }) {
+function rowsOf({ days, preview }, alertTime) {
   const rows = days.map((day) => ({
-    since: day.since,
+    since: startOf(day, alertTime),
     // A date without a time would be read as UTC.
     label: date(`${day.date}T12:00`),
     count: preview ? day.deleted + day.replaced : day.undecided,
@@ -17,7 +23,7 @@ function rowsOf({ days, preview }) {
 
 /** `job` has the days, and `time` is chosen. `alertTime` adds the start of an alert as a choice. */
 export function Days({ job, time, alertTime, choose }) {
-  const rows = rowsOf(job);
+  const rows = rowsOf(job, alertTime);
   if (!rows.length) return null;
   const largest = Math.max(...rows.map(({ count }) => count));
   const radio = (since) => html`

@@ -111,7 +111,7 @@ export function GoBackSteps({
   check,
 }) {
   const path = scope.key ?? scope.prefix;
-  const isLastJob = job?.prefix === path && Date.parse(job.to) === Date.parse(time);
+  const isLastJob = job?.prefix === path && !job.by && Date.parse(job.to) === Date.parse(time);
   // Each preview has a number of its own. With 0, the latest job is shown instead.
   const [attempt, setAttempt] = useState(time && !isRunning(job) && !isLastJob ? 1 : 0);
   const [chosen, setChosen] = useState({ time, source: backup?.destination ?? AUTOMATIC });

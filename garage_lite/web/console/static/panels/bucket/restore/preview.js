@@ -14,6 +14,10 @@ export const warn = (text) => html`<${Notice} kind="warn">${text}<//>`;
 
 const changesFiles = (job) => job?.restored.objects > 0 || job?.deleted?.objects > 0;
 
+/** Only the versions of the backed-up bucket itself say which files have merely been moved. */
+const missesMoves = ({ destination, newFolder, bucket, bucketId }) =>
+  Boolean(destination) && (Boolean(newFolder) || bucket !== bucketId);
+
 /**
  * Whether a running preview has read its folder, and only searches the rest of the bucket now.
  * The user still waits if files would go to the bin, or if another source may be chosen.
@@ -46,7 +50,7 @@ export function Preview({ sources, requestTo, removes, report, outcome, onPrevie
   const form = html`<${Form} key="confirm" action=${t("rewind.confirm")} submit=${submit}
     danger=${job?.deleted?.objects}>
     ${!tried && html`<p>${t("rewind.early")}</p>`}
-    ${job?.destination && job.prefix && !job.by && html`<p class="soft">${t("rewind.moved_out")}</p>`}
+    ${job?.prefix && missesMoves(job.request) && html`<p class="soft">${t("rewind.moved_out")}</p>`}
     ${removes && job?.destination && warn(t("rewind.removes_nothing"))}
     <${Password} autofocus=${false} /><//>`;
   return html`

@@ -10,7 +10,7 @@ import { Days } from "./days.js";
 import { SourceChoice, TimeField, useSources } from "./dialog.js";
 import { Preview, SourceAdvice, warn } from "./preview.js";
 import { RestoreReport, searchProgress } from "./report.js";
-import { AUTOMATIC, VERSIONS, isRunning, previewAll } from "./sources.js";
+import { AUTOMATIC, VERSIONS, isRunning, mayLackVersions, previewAll } from "./sources.js";
 
 /** Without a chosen time, the request covers the bucket's whole history. */
 function undoRequest(bucket, author, chosen, destination) {
@@ -30,9 +30,10 @@ function undoRequest(bucket, author, chosen, destination) {
 
 /**
  * The steps for a `RestoreDialog`. `author` is {by, name, folder}, where the folder limits the changes
- * that have no recorded author. The `alert` is optional, and comes with an `outcome` as in `GoBackSteps`.
+ * that have no recorded author. The `alert` is optional, and comes with an `outcome` as in `GoBackSteps`,
+ * and with `goBack()`, which switches to going back by folder and time.
  */
-export function UndoSteps({ bucket, status, job, reload, close, author, alert, outcome }) {
+export function UndoSteps({ bucket, status, job, reload, close, author, alert, outcome, goBack }) {
   const alertTime = alert?.before;
   const ownJob = job?.by === author.by ? job : null;
   const [chosen, setChosen] = useState({
@@ -63,7 +64,8 @@ export function UndoSteps({ bucket, status, job, reload, close, author, alert, o
   };
   const requestTo = (destination) => undoRequest(bucket, author, chosen, destination);
   const report = (shown) => html`<${RestoreReport} job=${shown} ...${{ sources, close }} />
-    ${!isRunning(shown) && html`<${Advice} job=${shown} ...${{ alert, chosen, previewWith }} />`}`;
+    ${!isRunning(shown) && html`<${Advice} job=${shown} ...${{ alert, chosen, previewWith }} />`}
+    ${mayNeedOlderBackup(shown, sources) && html`<${OlderBackup} goBack=${goBack} />`}`;
   if (isRunning(job))
     return html`<div class="stack">${!ownJob && warn(t("undo.busy"))}${report(job)}</div>`;
 
@@ -97,6 +99,17 @@ function Advice({ job, alert, chosen, previewWith }) {
     checked=${chosen.includesSuspect} onChange=${({ target }) => previewWith({ includesSuspect: target.checked })} />`;
   return html`${offersSuspect && suspect}
     ${hasEarlier && warn(t(isLate ? "undo.too_late" : "undo.earlier", { n: job.earlier }))}`;
+}
+
+function mayNeedOlderBackup(job, sources) {
+  if (isRunning(job) || !sources.destinations.length) return false;
+  return mayLackVersions(job) || job.gone.objects > 0;
+}
+
+/** A backup from before the damage has the files, but no record of who changed them afterwards. */
+function OlderBackup({ goBack }) {
+  const button = html`<button class="button small" onClick=${goBack}>${t("rewind.title")}</button>`;
+  return html`<${Notice} kind="warn" action=${goBack && button}>${t("undo.older_backup")}<//>`;
 }
 
 /** Finds the days while no time is chosen. Its preview covers ordinary work, so it can't be confirmed. */
