@@ -21,7 +21,7 @@ from tests.e2e.backup_pages import SLOW, press, running_box
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, confirm, opened, picture
 from tests.privileged.host import SimDisk
 from tests.support.waiting import until
-from tests.web.console.visitor import Visitor
+from tests.web.console.visitor import Visitor, with_space
 
 
 def look(page, name):
@@ -208,6 +208,18 @@ def try_the_settings(home):
     assert {"Empty the bin", "Empty this bucket", "Save", "Add a rule"} <= set(pressed)
 
 
+def try_undo_without_an_alert(home):
+    """No default may take back a person's ordinary work."""
+    name = "editor"
+    editor, _ = with_space(home.box, name)
+    for _ in range(2):
+        assert home.upload(f"{name}-private", "letter", user=editor) == 200
+    home.page.goto(f"{home.box.url}/#/accounts/{name}")
+    press(home.page, "Undo changes…")
+    expect(home.page.get_by_text("0 deleted, 1 replaced")).to_be_visible()
+    agree(home.page)
+
+
 def have_applied_rules(boxes, day):
     date = f"{datetime.now(UTC) + timedelta(day):%F}"
     return all(date in box.cli("worker", "get", "lifecycle-last-completed") for box in boxes)
@@ -243,13 +255,14 @@ def test_an_owner_who_reads_nothing_keeps_every_file(browser, tmp_path):
             fill_a_quota(home, browser)
             add_a_box(home, boxes[1])
             try_the_settings(home)
+            try_undo_without_an_alert(home)
             home.delete("photos", "unwanted.bin")
         assert home.usage("photos")["deletedFiles"] == 1
         wait_70_days(boxes, SharedClock(tmp_path))
         assert home.usage("photos")["deletedFiles"] == 0
         home.owner.log_in("", PASSWORD)
         settle(boxes)
-        assert len(home.files) == 9
+        assert len(home.files) == 10
         for (bucket, key), content in home.files.items():
             path = f"/api/objects/{home.id_of(bucket)}/content"
             assert home.owner.call("GET", path, key=key).body == content, (bucket, key)
