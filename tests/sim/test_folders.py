@@ -22,6 +22,9 @@ from tests.sim.folders.mutants import (
 )
 from tests.sim.folders.simulated import scripted, simulate
 from tests.sim.folders.story import Story
+from tests.sim.folders.undo import mutants as undo_mutants
+from tests.sim.folders.undo.histories import Run, steps_of
+from tests.sim.folders.undo.kept import KEPT
 from tests.support.seeds import SEED_OFFSET, seeds
 
 STEPS = 25
@@ -75,6 +78,39 @@ def test_a_busy_sequence_finds_a_deliberate_fault(name: str) -> None:
         for seed in range(27):
             simulate_busy(seed, 1, STEPS)
     assert re.search(message, str(found.value))
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize(("seed", "nodes"), [(0, 1), (1, 1), (2, 1), (3, 3)])
+def test_a_few_histories_of_restores(seed: int, nodes: int) -> None:
+    Run(SEED_OFFSET + seed, nodes).check()
+
+
+@pytest.mark.parametrize("seed", cases(seeds(4, 44)))
+def test_restores_on_one_node(seed: int) -> None:
+    Run(seed, nodes=1).check()
+
+
+@pytest.mark.parametrize("seed", cases(seeds(44, 50)))
+def test_restores_on_three_nodes(seed: int) -> None:
+    Run(seed, nodes=3).check()
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("name", KEPT)
+def test_a_kept_history_of_restores(name: str) -> None:
+    Run(steps=steps_of(KEPT[name])).check()
+
+
+@pytest.mark.tier("medium")
+@pytest.mark.parametrize("name", undo_mutants.MUTANTS)
+def test_a_deliberate_fault_of_restores_is_found(name: str) -> None:
+    fault, message, history = undo_mutants.MUTANTS[name]
+    run = Run(steps=steps_of(history))
+    run.check()
+    with fault, pytest.raises(AssertionError) as found:
+        run.check()
+    assert message in str(found.value)
 
 
 def at_each_point(script: Callable[[Story, int], Awaitable[None]], points: int) -> None:

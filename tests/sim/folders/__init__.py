@@ -11,4 +11,5 @@ promises.py   what a job of that story may destroy, and when a drive merges fold
 unreliable.py carries out its steps on simulated nodes
 indexes.py    compares the answers of the file index with those of a scan
 mutants.py    deliberate faults that the comparison must find
+undo/         a story of accidents, alerts, Undo and going back, with a model of its own
 """

@@ -102,7 +102,7 @@ def store_of(node: Node, **replaced: Any) -> Any:
     return SimpleNamespace(clock=node.storage.clock, **own | replaced)
 
 
-def _accounts(node: Node) -> Accounts:
+def accounts_of(node: Node) -> Accounts:
     return Accounts(node.storage, node.catalog, node.keys, node.features)
 
 
@@ -168,7 +168,7 @@ class Simulated:
         await config.set(bucket(model.SECRET), bucket_settings.ENCRYPTION, default_document())
         await config.set(bucket(model.PLAIN), bucket_settings.POLICY, json.dumps(model.POLICY))
         for name in model.MEMBERS:
-            account = await _accounts(node).create(name)
+            account = await accounts_of(node).create(name)
             self.principals[name] = Principal.of_user(account.id, CLIENT)
         key = await node.keys.create("phone", account=self.principals["ann"].id)
         self.principals[KEY] = Principal(Kind.KEY, CLIENT, key.id)
@@ -216,7 +216,13 @@ class Simulated:
 
     async def _runner(self, node: Node) -> FolderJobs:
         if (boot := (self.machine.number, self.machine.boots)) not in self._jobs:
-            parts = _accounts(node), _links(node), node.features, node.storage.clock, node.key.node
+            parts = (
+                accounts_of(node),
+                _links(node),
+                node.features,
+                node.storage.clock,
+                node.key.node,
+            )
             sharing = Sharing(node.catalog, node.listing, *parts)
             services = tasks.FolderServices(store_of(node), node.storage, sharing)
             active, ended = (
@@ -263,13 +269,13 @@ class Simulated:
 
     @on_node
     async def grant(self, node: Node, member: str, typed: Place, level: int) -> None:
-        (files, _), accounts = self._at(node, ADMIN, typed), _accounts(node)
+        (files, _), accounts = self._at(node, ADMIN, typed), accounts_of(node)
         folder = await files.folder_names().granted(typed.name)
         await accounts.allow(accounts.find(member), files.bucket.id, folder, LEVELS[level])
 
     @on_node
     async def revoke(self, node: Node, member: str, folder: Place) -> None:
-        bucket, accounts = node.catalog.resolve(folder.bucket), _accounts(node)
+        bucket, accounts = node.catalog.resolve(folder.bucket), accounts_of(node)
         await accounts.deny(accounts.find(member), bucket.id, folder.name, Level.READ)
 
     @on_node
@@ -280,7 +286,7 @@ class Simulated:
             files.require_walk(key)
         else:
             kind, etag = LinkKind.FILE, (await files.stat(key)).version.etag_text
-        link = ShareLink(name, files.bucket.id.hex(), place.name, etag, now_ms + 10**9, kind.value)
+        link = ShareLink(name, files.bucket.id.hex(), place.name, etag, now_ms + 10**11, kind.value)
         link = link._replace(account=self.principals[who].id)
         await _links(node).add(link, now_ms, may_extend=True)
 
@@ -326,6 +332,11 @@ class Simulated:
 
     async def advance(self, calls: int) -> None:
         """Return when the node has written or synced this many more times, or its job has ended."""
+        jobs, found = self._record()
+        if calls and (running := jobs.run_of(found)) is not None:
+            await self.advance_task(running.job.task, calls)
+
+    async def advance_task(self, task: asyncio.Task[Any], calls: int) -> None:
         reached, process = asyncio.get_running_loop().create_future(), self.machine.process
 
         def count(call: str, _: str) -> int:
@@ -336,12 +347,10 @@ class Simulated:
                 process.freeze()  # Otherwise the job would take further steps before this returns.
             return 0
 
-        jobs, found = self._record()
-        if calls and (running := jobs.run_of(found)) is not None:
-            self.machine.files.fail_if(count)
-            await asyncio.wait([reached, running.job.task], return_when=asyncio.FIRST_COMPLETED)
-            self.machine.files.fail_if(None)
-            self.cluster.thaw()
+        self.machine.files.fail_if(count)
+        await asyncio.wait([reached, task], return_when=asyncio.FIRST_COMPLETED)
+        self.machine.files.fail_if(None)
+        self.cluster.thaw()
 
     async def cancel(self) -> None:
         jobs, found = self._record()

@@ -14,6 +14,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import Any, Final
 from unittest.mock import patch
+from urllib.parse import quote
 
 from multidict import CIMultiDict
 
@@ -49,11 +50,11 @@ _POINTS: Final = (
 def _exchange(method: str, place: Place, to: Place | None, body: bytes, leaves: bool) -> Any:
     headers, pieces = CIMultiDict({"Content-Length": str(len(body))}), [body]
     if to is not None:
-        headers.update(Destination=f"/dav/{to.bucket}/{to.name}", Overwrite="T")
+        headers.update(Destination=f"/dav/{to.bucket}/{quote(to.name)}", Overwrite="T")
     transport = SimpleNamespace(is_closing=lambda: leaves)
     return SimpleNamespace(
         method=method,
-        target=f"/dav/{place.bucket}/{place.name}",
+        target=f"/dav/{place.bucket}/{quote(place.name)}",
         headers=headers,
         payload=SimpleNamespace(
             is_eof=lambda: True, at_eof=lambda: not pieces, read_nowait=pieces.pop
