@@ -165,6 +165,10 @@ class Account:
         """Return the level that was given for exactly this bucket or folder."""
         return self._stored(f"{bucket.hex()}/{folder}")
 
+    def given_ms(self, grant: AccountGrant) -> int:
+        """Return when a grant was given, changed or moved to its folder."""
+        return self._register(f"{grant.bucket.hex()}/{grant.folder}").timestamp_us // 1000
+
     def _stored(self, place: str) -> Level | None:
         value = self._register(place).value
         return None if value is None else Level(value)

@@ -41,6 +41,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.change_records import ChangeRecords
 from garage_lite.core.store.listing.contents import has_contents
 from garage_lite.core.store.listing.service import Listing
+from garage_lite.core.store.restore_checks import history_start_ms
 
 log = logging.getLogger(__name__)
 
@@ -116,6 +117,15 @@ class MassChanges:
         accepted = self.records.snapshot().shared.accepted
         periods = [each.period for each in accepted if each.bucket == bucket]
         return max((each.until_ms for each in periods if each.by == by), default=0)
+
+    def expired_since(self, change: Burst) -> int | None:
+        """Return the start of the undecided changes before an alert that have left the bin."""
+        buckets = (each for each in self._catalog.buckets() if each.id.hex() == change.bucket)
+        bucket = next(buckets, None)
+        if bucket is None or not change.has_versions:
+            return None
+        start_ms = history_start_ms(bucket, self._clock.now_ms())
+        return self.records.snapshot().shared.undecided_since(change, start_ms)
 
     def _alert(self, change_id: str) -> Alert | None:
         return next((each for each in self.alerts() if each.change.id == change_id), None)
@@ -250,7 +260,7 @@ class MassChanges:
                 self.records.on_return(change.bucket)
                 return
             undone = (Decision(change.bucket, change.period),)
-            if not undo.has_earlier:
+            if not undo.has_earlier and self.expired_since(change) is None:
                 await self.records.write(Record(answered=alert.ids, undone=undone))
             elif not self.is_back(change):
                 await self.records.write(Record(back=alert.ids, undone=undone))

@@ -46,6 +46,16 @@ CLOCK_WARNING: Final = RestoreWarning(
     "Some current versions are dated before that time by a clock that was behind, so they may have"
     " been written after it. They stay. Check their dates, and choose an earlier time if needed.",
 )
+LINK_WARNING: Final = RestoreWarning(
+    "link",
+    "Some files come back in a folder that was shared by link after they were lost, so its visitors"
+    " can read them. End that link first if they should not.",
+)
+RESTART_WARNING: Final = RestoreWarning(
+    "restart",
+    "The restore went on after a restart. The files that it restored just before may be counted as"
+    " unchanged.",
+)
 
 
 def may_be_later(entry: VersionEntry, than_ms: int, now_ms: int) -> bool:

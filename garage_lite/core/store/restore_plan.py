@@ -160,9 +160,9 @@ class Rules(ABC):
     def takes_back(self, current: VersionEntry) -> bool:
         """Return whether a current version is one of the changes that the restore is about."""
 
-    @abstractmethod
     def may_be_added(self, current: VersionEntry) -> bool:
         """Return whether it counts as a newer file, unless its key has an earlier state."""
+        return self.takes_back(current)
 
 
 class PlanReader:
@@ -241,16 +241,10 @@ class GoingBack(Rules):
         if current.mtime_ms <= to_ms:
             return False
         if origin := origin_of(current):
-            return origin.to_ms != to_ms
+            is_file_of_then = origin.written_ms <= to_ms < (origin.lost_ms or 0)
+            return not is_file_of_then and origin.to_ms != to_ms
         source_ms: int = current.attributes.get(ORIGINAL_SINCE) or current.mtime_ms
         return source_ms > to_ms
-
-    def may_be_added(self, current: VersionEntry) -> bool:
-        origin = origin_of(current)
-        is_file_of_then = origin is not None and origin.written_ms <= self.point.to_ms < (
-            origin.lost_ms or 0
-        )
-        return self.takes_back(current) and not is_file_of_then
 
 
 class _GoingBackKey(KeyPlanner):

@@ -20,6 +20,10 @@ records the new keys of its links, whichever node created them, and the highest 
 
 An earlier release would serve such a link under the old name. With the second setting it refuses
 the link instead, and deletes it if it created it. A move therefore needs `Feature.MOVED_LINKS`.
+
+A restore must know since when a link has shown its folder. Releases up to 0.5.0 don't record that.
+
+    "link-dates:NODE"       {id: when the link to a folder was created or last moved}
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ import hashlib
 import hmac
 import unicodedata
 from base64 import b32encode
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -55,6 +59,7 @@ if TYPE_CHECKING:
 TOKEN_BYTES: Final = 16
 _BASIC, _EXTENDED = "links:", "shares:"
 _MOVES: Final = "link-moves:"
+_DATES: Final = "link-dates:"
 _MOVED: Final = ":moved"
 _MOVES_BYTES_MAX: Final = SHARED_SETTING_BYTES_MAX - 100
 _BASIC_FIELDS: Final = 5
@@ -173,6 +178,19 @@ def bucket_links(catalog: CatalogCache, bucket: BucketId, now_ms: int) -> list[S
     return _valid(catalog, [row for row in _rows(catalog) if row[1] == wanted], now_ms)
 
 
+def folder_links_since(
+    catalog: CatalogCache, bucket: BucketId, since_ms: int, now_ms: int
+) -> list[ShareLink]:
+    """Return the valid links of one bucket that are known to have got their folder since then."""
+    documents = catalog.settings(_DATES).values()
+    recent = {id_ for each in documents for id_, at_ms in each.items() if at_ms > since_ms}
+    return (
+        [each for each in bucket_links(catalog, bucket, now_ms) if each.id in recent]
+        if recent
+        else []
+    )
+
+
 def find_link(catalog: CatalogCache, token: str, now_ms: int) -> ShareLink | None:
     """Return the valid link with this token, which must be ASCII, unless it is suspended."""
     rows = [row for row in _rows(catalog) if hmac.compare_digest(row[0], token)]
@@ -240,6 +258,7 @@ class ShareLinks:
             for name in names:
                 links, _ = self._current(self._settings.get(name), now_ms)
                 if len(encode(0, _encoded(name, [*links, link]))) <= SHARE_LINK_BYTES_MAX:
+                    await self._note_dates([link], now_ms)
                     return await self._change(name, now_ms, added=[link])
         raise TooManyLinks(SHARE_LINKS_MAX if may_extend else _BASIC_LINKS_MAX)
 
@@ -267,11 +286,23 @@ class ShareLinks:
     async def move(self, keys: Mapping[ShareLink, str], now_ms: int) -> None:
         """Give links new keys. The caller checks that `Feature.MOVED_LINKS` may be stored."""
         async with self._lock:
+            await self._note_dates(keys, now_ms)
             name = _MOVES + self._node
             moves = self._with_moves(self._settings.get(name), keys, now_ms)
             refused = {link_id: expires_ms for link_id, (_, _, expires_ms) in moves.items()}
             await self._settings.set(self._basic + _MOVED, _document(_BASIC, [], refused))
             await self._settings.change(name, lambda old: self._with_moves(old, keys, now_ms))
+
+    async def _note_dates(self, links: Iterable[ShareLink], now_ms: int) -> None:
+        """Call this before the links get their folders."""
+        new = {each.id: now_ms for each in links if each.kind == LinkKind.FOLDER}
+        if new:
+            name, existing = _DATES + self._node, stored_ids(self._catalog)
+            old = {
+                id_: at for id_, at in (self._settings.get(name) or {}).items() if id_ in existing
+            }
+            by_date = sorted((old | new).items(), key=lambda each: each[1])
+            await self._settings.set(name, dict(by_date[-2 * SHARE_LINKS_MAX :]))
 
     def _with_moves(self, document: Any, keys: Mapping[ShareLink, str], now_ms: int) -> Any:
         """Return a node's moves with these new ones, and without those that no link needs."""

@@ -4,7 +4,8 @@
    come back before. It gets the path at which the author found it.
 2. What the author wrote after that time does not come back, except the first content of a file
    that the author added.
-3. What was written during another alert or an earlier Undo may be damaged, and is only counted.
+3. What was written during an alert or an earlier Undo may be damaged, and is only counted. If the
+   author overwrote such content, the file gets the content from before both.
 4. Only what the author wrote after that time is replaced (`Undo.takes_back`).
 5. A change whose author was not recorded counts as this author's if it is in the chosen folder.
 
@@ -18,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from garage_lite.core.model.authors import NODE, Period, author_of
-from garage_lite.core.model.former_names import FormerPath, former_paths
+from garage_lite.core.model.former_names import FormerPath, former_paths, path_at
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.system_files import (
     is_lock_file,
@@ -32,6 +33,7 @@ from garage_lite.core.store.restore_plan import KeyPlan, KeyPlanner, Missed, Rul
 from garage_lite.core.store.timeline import (
     NEVER_MS,
     Change,
+    all_paths,
     content_written,
     moved_version,
     origin_of,
@@ -46,6 +48,8 @@ _RENAME_MS: Final = 3_600_000
 """Ransomware may rename a file first, so a day's changes begin with a rename this much earlier."""
 _AFTER_ALERT_MS: Final = 300_000
 """The last damaged file may be written after the last deletion that an alert has counted."""
+_BEFORE_DAMAGE_MS: Final = 1000
+"""The first scrambled copy may be stored just before the first original is deleted."""
 _CONTENTS_MAX: Final = 10_000
 
 
@@ -106,15 +110,10 @@ class Undo(Rules):
     def __init__(self, point: RestorePoint, facts: UndoFacts, reach: Reach) -> None:
         super().__init__(point)
         self.facts, self.reach = facts, reach
-        others = [
-            each._replace(until_ms=each.until_ms + _AFTER_ALERT_MS)
-            for each in facts.alerted
-            if not self._covers(each)
+        alerted = [
+            each._replace(until_ms=each.until_ms + _AFTER_ALERT_MS) for each in facts.alerted
         ]
-        self.suspect_periods = [*others, *facts.undone]
-
-    def _covers(self, alert: Period) -> bool:
-        return alert.by == self.point.author and alert.since_ms >= self.point.to_ms
+        self.suspect_periods = [*alerted, *facts.undone]
 
     def planner(self, current: VersionEntry) -> KeyPlanner:
         return _UndoKey(self, current)
@@ -155,6 +154,16 @@ class _Loss(NamedTuple):
     """See `Wanted.only_if_overwritten`."""
 
 
+def _is_written_in(damage: Period, loss: _Loss, is_added: bool) -> bool:
+    """Return whether a lost version may be part of the damage of a period."""
+    change = loss.change
+    if is_added and not change.is_deletion and damage.covers(change.by, change.at_ms):
+        return False  # It only takes the place of what the same author wrote over it.
+    if change.is_deletion and change.by != damage.by:
+        damage = damage._replace(since_ms=damage.since_ms - _BEFORE_DAMAGE_MS)
+    return damage.covers(author_of(loss.version.attributes), saved_ms(loss.version))
+
+
 class _UndoKey(KeyPlanner):
     plan: UndoPlan
 
@@ -177,8 +186,35 @@ class _UndoKey(KeyPlanner):
         loss = self._loss_of(entry, end)
         if loss is not None:
             self._consider_loss(loss)
+        elif end is not None and self._is_below_damage(entry, end):
+            self._want_instead(entry, end)
         elif end is None or end.by != NODE:  # Going back to a later time may have replaced it.
             self._keep(entry.etag, end.at_ms if end else NEVER_MS)
+
+    def _is_below_damage(self, version: VersionEntry, end: Change) -> bool:
+        """Return whether the current version has replaced only damage, which replaced this."""
+        plan, undo = self.plan, self._undo
+        if not plan.wanted or not version.size or plan.current.is_marker:
+            return False
+        has_only_suspect = all(each.is_suspect and each.path == version.key for each in plan.wanted)
+        is_lost_here = path_at(version.attributes, version.key, end.at_ms - 1) is None
+        is_lost_to_damage = any(each.covers(end.by, end.at_ms) for each in undo.suspect_periods)
+        is_lost_to_writer = end.by == author_of(plan.wanted[-1].version.attributes)
+        return (
+            has_only_suspect
+            and is_lost_here
+            and is_lost_to_damage
+            and is_lost_to_writer
+            and undo.takes_back(plan.current)
+        )
+
+    def _want_instead(self, version: VersionEntry, end: Change) -> None:
+        """Two devices have damaged the file. The Undo of neither would give it good content."""
+        loss = _Loss(version, end, all_paths(version))
+        wanted = self._wanted(loss, loss.paths[-1])
+        if any(each.covers(end.by, end.at_ms) for each in self._undo.facts.undone):
+            self.plan.wanted.pop()  # The owner has decided that it is damaged.
+        self.plan.want(wanted)
 
     def _consider_marker(self, marker: VersionEntry) -> None:
         """The marker of a moved version stands in for that version."""
@@ -222,9 +258,10 @@ class _UndoKey(KeyPlanner):
             return  # Clients create an empty file first, so filling one destroys nothing.
         is_recent = change.at_ms > self._since_ms
         if is_recent and version.size:
-            self._added = None  # What the author wrote above this version was no new file.
+            self._settle_added(loss)
         if self._is_back(loss):
             self.plan.files_back += is_recent and version.size > 0
+            self._keep(version.etag, change.at_ms)
             return
         self._count(loss)
         if not is_recent:
@@ -234,6 +271,18 @@ class _UndoKey(KeyPlanner):
         else:
             self._keep(version.etag, NEVER_MS)
             self.plan.want(self._wanted(loss, self._paths_since(loss, self._since_ms)[0]))
+
+    def _settle_added(self, older: _Loss) -> None:
+        """What the author wrote was no new file if it has had the path of an older loss."""
+        added, self._added = self._added, None
+        if added is None:
+            return
+        paths = [
+            each.path for each in all_paths(added.version) if each.since_ms <= (added.lost_ms or 0)
+        ]
+        older_paths = [each.path for each in older.paths]
+        if None not in paths + older_paths and set(paths).isdisjoint(older_paths):
+            self.plan.want(added)
 
     def _paths_since(self, loss: _Loss, since_ms: int) -> Sequence[FormerPath]:
         """Return the path at which the author found the version, and those that it then gave it."""
@@ -269,16 +318,12 @@ class _UndoKey(KeyPlanner):
         )
 
     def _is_suspect(self, loss: _Loss, is_added: bool) -> bool:
-        version, author = loss.version, author_of(loss.version.attributes)
+        version = loss.version
         if not version.size:
             return False
         if is_added and version.mtime_ms <= self._undo.reach.history_start_ms:
             return True  # It may have replaced a version that has expired.
-        for period in self._undo.suspect_periods:
-            is_victim = is_added and period.covers(loss.change.by, loss.change.at_ms)
-            if period.covers(author, saved_ms(version)) and not is_victim:
-                return True
-        return False
+        return any(_is_written_in(each, loss, is_added) for each in self._undo.suspect_periods)
 
     def _count(self, loss: _Loss) -> None:
         """Add a loss to its day."""

@@ -24,6 +24,7 @@ from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.objects.quotas import read_counters
 from garage_lite.core.store.restore_checks import (
     CLOCK_WARNING,
+    RESTART_WARNING,
     RestorePoint,
     check_point,
     check_versioning,
@@ -98,6 +99,7 @@ class RestoreJob(BucketJob):
         if interrupted is not None:
             self.position = unpack(RestorePosition, interrupted.position)
             self.position.confirmed = self.take_over(interrupted, self.position.confirmed)
+            self.report.warn(RESTART_WARNING)
             return
         if point.author is None:
             self._files.rights.require_list(point.prefix, LIST_VERSIONS)

@@ -157,21 +157,25 @@ class RestoreActions:
     async def _bring_back(
         self, bucket: Bucket, plan: KeyPlan, wanted: Wanted, is_taken: bool
     ) -> bool:
-        """Return whether it has restored the version."""
+        """Return whether the version is back now."""
         job, files, version = self._job, self._files, wanted.version
         source = await self._services.objects.head(bucket.id, version.key, version.version_id)
         place = await self._placer.find(bucket, wanted, source, is_taken=is_taken)
         if not place.needs_write:
+            is_back = place.placement is Placement.IS_BACK and not wanted.is_suspect
             job.report.unchanged += 1
             self._progress.files_back += place.placement is Placement.IS_BACK and version.size > 0
-            return False
+            if is_back:  # A restart may have come between a copy and its mark.
+                await self._mark_undone(wanted, source, place.key)
+            return is_back
         await files.authorize_copy(
             version.key, source, files, place.key, version_id=version.version_id, keeps_acl=True
         )
         if wanted.is_suspect:
             job.tally(Missed.SUSPECT).add(wanted.path, version.size)
             return False
-        check_readers(self._services, bucket, wanted, source, place.key)
+        if warning := check_readers(self._services, bucket, wanted, source, place.key):
+            job.report.warn(warning)
         self._refuse_later(place.newest, wanted.lost_ms)
         if self._can_take_from_bin(bucket, plan, wanted, place):
             await self._take_from_bin(bucket, place.key)
@@ -220,9 +224,13 @@ class RestoreActions:
             origin=origin,
             is_original=point.originals,
         )
-        if point.author is not None and key != source_key:
-            # The next Undo can't find the copy once somebody has changed or moved it.
-            tables = services.objects.storage.tables
-            marked = source.attributes.set(UNDONE, wanted.lost_ms, tables.next_timestamp())
-            prefix = object_prefix(bucket.id, source_key)
-            await tables.active.rewrite_version(prefix, source._replace(attributes=marked))
+        await self._mark_undone(wanted, source, key)
+
+    async def _mark_undone(self, wanted: Wanted, source: ObjectVersion, key: bytes) -> None:
+        """The next Undo can't find a copy under another key once somebody has changed that."""
+        if self._point.author is None or self._job.is_preview or key == wanted.version.key:
+            return
+        tables = self._services.objects.storage.tables
+        marked = source.attributes.set(UNDONE, wanted.lost_ms, tables.next_timestamp())
+        prefix = object_prefix(self._job.bucket, wanted.version.key)
+        await tables.active.rewrite_version(prefix, source._replace(attributes=marked))

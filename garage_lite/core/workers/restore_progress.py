@@ -8,6 +8,8 @@ from enum import StrEnum
 from garage_lite.core.model.authors import Period
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.restore_checks import (
+    LINK_WARNING,
+    RESTART_WARNING,
     RestorePoint,
 )
 from garage_lite.core.store.restore_plan import (
@@ -84,9 +86,8 @@ def count_restored(job: BucketJob, progress: RestoreProgress, wanted: Wanted, pl
         job.tally("beside").add(place.key, size)
     if wanted.is_unattributed:
         job.tally("unattributed").add(place.key, size)
-    if progress.facts is not None:
-        progress.files_back += 1
-    elif not job.is_preview:
+    progress.files_back += 1
+    if not job.is_preview:
         job.services.objects.storage.mass_changes.note_restored(job.report.bucket_id, wanted.path)
 
 
@@ -101,7 +102,8 @@ async def settle_alerts(job: BucketJob, point: RestorePoint, progress: RestorePr
     """Tell the author's alerts of an Undo that has ended, unless it may have left a file out."""
     report = job.report
     has_missed = any(tally.count for name, tally in report.tallies.items() if name in [*Missed])
-    is_doubtful = has_missed or report.failed or report.warnings or progress.has_hidden_files
+    has_doubts = any(each not in (LINK_WARNING, RESTART_WARNING) for each in report.warnings)
+    is_doubtful = has_missed or report.failed or has_doubts or progress.has_hidden_files
     if point.author is None or job.is_preview or is_doubtful:
         return
     await job.services.objects.storage.mass_changes.undo_finished(

@@ -83,7 +83,7 @@ def test_the_largest_record_fits_into_a_setting():
     own = {each.id: each for each in bursts}
     others = Record({f"{n:017}x": bursts[0] for n in range(2000)})
     decisions = tuple(Decision("b" * 64, Period("k" * 128, 2**41, 2**41 + n)) for n in range(500))
-    record = Record(own, set(), set(own), Counter(list(others.bursts)), decisions, decisions)
+    record = Record(own, set(), set(own), Counter(list(others.bursts)), *[decisions] * 3)
     kept = record.trimmed(others, set())
     assert len(Setting(Lww(1, kept.encode())).encode()) < 56 * 1024
     assert kept.undone[-1] == decisions[-1] and all(e.contents for e in kept.bursts.values())

@@ -325,6 +325,26 @@ async def test_earlier_changes_keep_it_open_until_they_are_accepted():
 
 
 @simulated
+async def test_earlier_changes_that_have_left_the_bin_keep_it_open_until_they_are_undone():
+    (box,) = await started(1)
+    began_ms = box.clock.now_ms()
+    for key in FILES[:2]:
+        await box.run(write, [key], b"scrambled")
+        await asyncio.sleep(5)
+        box.clock.skew_us += 5 * DAY * 10**6
+    await box.run(delete, FILES)
+    assert await is_open(box)
+    (change,) = changes_of(box).open()
+    assert changes_of(box).expired_since(change) is None
+    box.clock.skew_us += 22 * DAY * 10**6
+    assert abs(changes_of(box).expired_since(change) - began_ms) < 1000
+    await finish_undo(box, since_ms=began_ms + 4 * DAY * 1000)
+    assert await is_open(box) and changes_of(box).is_back(change)
+    await finish_undo(box, since_ms=began_ms)
+    assert not await is_open(box, 0)
+
+
+@simulated
 async def test_a_clock_that_was_ahead_accepts_no_later_changes():
     (box,) = await started(1)
     box.clock.skew_us += DAY * 10**6

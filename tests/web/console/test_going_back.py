@@ -125,6 +125,35 @@ def test_a_numbered_name_escapes_no_policy(space, source, condition, request):
     assert counts(go_back(space, to, disk)) == (0, 0, 1) and space.keys() == ["secret.txt"]
 
 
+@pytest.mark.parametrize("source", ["versions", pytest.param("backup", marks=medium)])
+@pytest.mark.parametrize("shared", ["before", "link", "moved link", "person"])
+def test_a_file_does_not_return_to_a_folder_that_was_shared_since(space, shared, source, request):
+    disk = request.getfixturevalue("disk") if source == "backup" else None
+    play(space, "a/ p/ t/ p/lease=secret")
+    link_to(space, "p/" if shared == "before" else "t/")
+    to = play(space, "T p/lease>a/lease a/lease=edited")
+    if shared == "link":
+        link_to(space, "p/")
+    elif shared == "moved link":
+        play(space, "p>old t>p")
+    elif shared == "person":
+        new_member(space.node, source)
+        grant = {"name": source, "bucketId": space.id, "folder": "p/", "access": "read"}
+        space.node.asked("AllowBucketAccount", grant)
+    if disk:
+        back_up(space.node, disk)
+    for confirm in (False, True):
+        assert go_back(space, to, disk, confirm, prefix="p/")["failed"] == (shared != "before")
+    assert ("p/lease" in files(space)) == (shared == "before")
+
+
+def test_the_preview_warns_of_a_link_that_is_newer_than_a_deletion(space):
+    to = play(space, "p/ p/a=1 T -p/a")
+    moment()
+    link_to(space, "p/")
+    assert codes(go_back(space, to, confirm=False)) == ["link"]
+
+
 def test_a_restored_file_that_was_then_moved_stays(space):
     go_back(space, to := play(space, "a=1 T a=x"))
     play(space, "a>b")

@@ -5,6 +5,7 @@ from datetime import datetime
 import pytest
 
 from tests.e2e.browser import PASSWORD
+from tests.support.waiting import until
 from tests.web.console.dav.client import ENCRYPTED
 from tests.web.console.restores import (
     ADDED,
@@ -80,6 +81,7 @@ HISTORIES = {
     ),
     "saved twice": ("a.doc=1", "a.doc>a.bak a.doc=x a.doc=y", "a.bak=1, a.doc=1"),
     "the same content was there earlier": ("a=1 b=1 b:b=2", "b>a", "a=2, a (2)=1"),
+    "added, and then joined": ("b=1", "b=x a=new a=y b:a>b", "a=new, b=y, b (2)=1"),
     "the time is inside a save": ("a=1 n.tmp=x", "n.tmp>a", "a=1"),
 }
 """The steps before the chosen time and after it, and the files after the Undo."""
@@ -101,7 +103,7 @@ def test_the_rules(space, source):
     )
     preview, job = (undo(space, to, source, confirm=each) for each in (False, True))
     assert files(space) == expected
-    assert preview["beside"]["objects"] == job["beside"]["objects"] == 5
+    assert preview["beside"]["objects"] == job["beside"]["objects"] == 6
     assert counts(undo(space, to, source)) == (0, 0, 0)
 
 
@@ -174,6 +176,30 @@ def test_the_later_of_two_alerts_is_undone_first(space):
     undo(space, to)
     assert files(space) == {name: name for name in names}
     assert space.key["accessKeyId"] not in alerted(space)
+
+
+@medium
+@pytest.mark.parametrize("order", [1, -1])
+def test_files_that_two_devices_have_scrambled_get_their_names(space, order):
+    names = [f"f{number}" for number in range(21)]
+    space.store(*names)
+    to = play(space, " ".join(["T", *(f"{name}=x{name} b:{name}=y{name}" for name in names)]))
+    assert len(alerted(space)) == 2
+    for key in (space.key, space.other_key)[::order]:
+        undo(space, to, key=key)
+    found = files(space)
+    assert [found[name] for name in names] == names and set(found.values()) == set(names)
+    until(lambda: not alerted(space))
+
+
+@medium
+def test_scrambled_copies_that_the_same_device_has_deleted_stay_deleted(space):
+    names = [f"f{number}" for number in range(21)]
+    space.store(*names)
+    to = play(space, " ".join(["T", *(f"-{n} {n}.locked=x{n} -{n}.locked" for n in names)]))
+    assert len(alerted(space)) == 1
+    assert undo(space, to)["suspect"]["objects"] == 21
+    assert files(space) == {name: name for name in names}
 
 
 @medium

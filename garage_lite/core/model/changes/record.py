@@ -7,6 +7,7 @@
         returned    {id of a burst: files}        how many have come back through this node
         undone      [[bucket, by, since, until]]  Undos, and alerts whose files came back
         accepted    [[bucket, by, since, until]]  alerts that were answered as intended
+        earlier     [[bucket, by, since, until]]  when the forgotten bursts took place
 
 Only that node writes its setting, so no change is lost. It may name the bursts of any node, for as
 long as some setting has them. Version 0.5.0 reads and writes only `bursts` and `answered`.
@@ -21,7 +22,8 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.limits import KIB
 from garage_lite.core.model.authors import Period
-from garage_lite.core.model.changes.bursts import Burst
+from garage_lite.core.model.changes.bursts import PAUSE_MS, Burst
+from garage_lite.core.model.lifecycle import DAY_MS
 
 PREFIX: Final = "mass-changes:"
 
@@ -30,10 +32,12 @@ _BURSTS_BYTES_MAX: Final = 24 * KIB
 _CONTENTS_MAX: Final = 2000
 _RETURNED_MAX: Final = 200
 DECISIONS_MAX: Final = 32
+EARLIER_MS: Final = 31 * DAY_MS
+"""Changes within this time before an alert may be its beginning."""
 
 
 class Decision(NamedTuple):
-    """The changes of one author that the owner has undone or accepted."""
+    """The changes of one author that the owner has undone or accepted, or has yet to."""
 
     bucket: str
     period: Period
@@ -49,6 +53,7 @@ class Record:
     returned: Counter[str] = field(default_factory=Counter)
     undone: tuple[Decision, ...] = ()
     accepted: tuple[Decision, ...] = ()
+    earlier: tuple[Decision, ...] = ()
 
     @classmethod
     def decode(cls, document: Mapping[str, Any]) -> Record:
@@ -60,6 +65,7 @@ class Record:
             returned=Counter(document.get("returned", {})),
             undone=tuple(map(_decode_decision, document.get("undone", ()))),
             accepted=tuple(map(_decode_decision, document.get("accepted", ()))),
+            earlier=tuple(map(_decode_decision, document.get("earlier", ()))),
         )
 
     @classmethod
@@ -77,6 +83,7 @@ class Record:
             "returned": dict(self.returned),
             "undone": [[each.bucket, *each.period] for each in self.undone],
             "accepted": [[each.bucket, *each.period] for each in self.accepted],
+            "earlier": [[each.bucket, *each.period] for each in self.earlier],
         }
 
     def plus(self, later: Record) -> Record:
@@ -87,10 +94,29 @@ class Record:
             returned=self.returned + later.returned,
             undone=tuple(dict.fromkeys(self.undone + later.undone)),
             accepted=tuple(dict.fromkeys(self.accepted + later.accepted)),
+            earlier=self.earlier + later.earlier,
         )
 
     def unanswered(self) -> list[Burst]:
         return [each for each in self.bursts.values() if each.id not in self.answered]
+
+    def undecided_since(self, change: Burst, until_ms: int) -> int | None:
+        """Return the start of the author's changes before an alert and before `until_ms`, if there
+        are any that the owner has neither undone nor accepted."""
+
+        def own(decisions: Iterable[Decision]) -> list[Period]:
+            return sorted(e.period for e in decisions if (e.bucket, e.period.by) == change.subject)
+
+        first_ms = max([change.first_ms - EARLIER_MS, *(e.until_ms for e in own(self.accepted))])
+        counted = (Decision(each.bucket, each.period) for each in self.unanswered())
+        for period in own([*self.earlier, *counted]):
+            since_ms = max(period.since_ms, first_ms)
+            for undone in own(self.undone):
+                if undone.since_ms <= since_ms + PAUSE_MS:  # A burst begins with its request.
+                    since_ms = max(since_ms, undone.until_ms)
+            if since_ms < min(period.until_ms, change.period.since_ms, until_ms):
+                return since_ms
+        return None
 
     def trimmed(self, shared: Record, outdated: Set[str]) -> Record:
         """Return a node's record without what is no longer needed, and within its limits.
@@ -102,6 +128,7 @@ class Record:
         answered = self.answered | shared.answered
         needed = known - answered - outdated
         kept = fitted([each for each in self.bursts.values() if each.id in needed])
+        forgotten = [self.bursts[id_] for id_ in self.bursts.keys() & (outdated - answered)]
         returned = sorted(needed & self.returned.keys())[-_RETURNED_MAX:]
         return Record(
             bursts={each.id: each for each in _with_few_contents(kept)},
@@ -110,7 +137,21 @@ class Record:
             returned=Counter({id_: self.returned[id_] for id_ in returned}),
             undone=self.undone[-DECISIONS_MAX:],
             accepted=self.accepted[-DECISIONS_MAX:],
+            earlier=_with_periods(self.earlier, forgotten)[-DECISIONS_MAX:],
         )
+
+
+def _with_periods(earlier: Iterable[Decision], bursts: Iterable[Burst]) -> tuple[Decision, ...]:
+    """Add the periods of bursts. Those of one author are joined unless they are far apart."""
+    found = list(earlier)
+    for burst in sorted(bursts):
+        period = burst.period
+        own = [each for each in found if (each.bucket, each.period.by) == burst.subject]
+        if own and 0 <= burst.last_ms - own[-1].period.until_ms < EARLIER_MS:
+            found.remove(own[-1])
+            period = period._replace(since_ms=own[-1].period.since_ms)
+        found.append(Decision(burst.bucket, period))
+    return tuple(found)
 
 
 def _encode_burst(burst: Burst) -> list[Any]:

@@ -1,4 +1,8 @@
-"""Keeps a restore from showing a version to anybody new by giving it another name."""
+"""Keeps a restore from showing a version to anybody new.
+
+A version is not put under a name that more people can read than the one that it had. Nor does it
+return to a folder that it has left, if that folder has been shared with somebody else since.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +20,10 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.store.files.scope import Store
+from garage_lite.core.store.restore_checks import LINK_WARNING, RestoreWarning
 from garage_lite.core.store.restore_plan import Wanted
-from garage_lite.core.store.share_links import bucket_links
+from garage_lite.core.store.share_links import bucket_links, folder_links_since
+from garage_lite.core.store.timeline import NEVER_MS
 from garage_lite.core.text.coded import coded
 
 _UNSHARED_KEY: Final = b"\0"
@@ -32,17 +38,57 @@ _NUMBERED: Final = coded(
     "Another file has its name, and more people could read it under a numbered one. Rename that"
     " file.",
 )
+_SHARED_SINCE: Final = coded(
+    "restore.shared_since",
+    "It was moved out of this folder, which has been shared with more people since. Get it from"
+    " the bin or the version history in its new place, or end that sharing first.",
+)
 
 
 def check_readers(
-    store: Store, bucket: Bucket, wanted: Wanted, version: ObjectVersion, key: bytes
-) -> None:
-    """Raise NotAllowedHere if somebody could read a version under `key`, but not where it was."""
+    store: Store,
+    bucket: Bucket,
+    wanted: Wanted,
+    version: ObjectVersion,
+    key: bytes,
+    seen_ms: int = NEVER_MS,
+) -> RestoreWarning | None:
+    """Raise NotAllowedHere if a version must not get this key. Return a warning if it has never
+    left its folder, but a link to that is newer than its loss.
+
+    `seen_ms` stands in for the time of a loss that a backup has not seen.
+    """
     earlier = wanted.former.path if wanted.former else None
     if wanted.is_new_there and _gains_readers(store, bucket, version, earlier, key):
         raise NotAllowedHere(_MOVED)
     if key != wanted.path and _gains_readers(store, bucket, version, wanted.path, key):
         raise NotAllowedHere(_NUMBERED)
+    left_ms = wanted.lost_ms or seen_ms
+    if wanted.former is not None and wanted.former.path == wanted.path:
+        left_ms = min(left_ms, wanted.former.until_ms)
+    warning = None
+    for principal in _given_since(store, bucket, key, left_ms):
+        rights = Rights(store.catalog, store.clock, principal, bucket)
+        if key.endswith(b"/") or not _may_read(rights, key, version):
+            continue
+        if not _may_read(rights, wanted.version.key, version):
+            raise NotAllowedHere(_SHARED_SINCE)
+        if principal.kind is Kind.LINK:  # Unlike people, its visitors can't read old versions.
+            warning = LINK_WARNING
+    return warning
+
+
+def _given_since(store: Store, bucket: Bucket, key: bytes, since_ms: int) -> Iterator[Principal]:
+    """Yield those who may have got their access to a key after that time."""
+    if bucket.policy.timestamp_us // 1000 > since_ms:
+        yield Principal(Kind.VISITOR, None)
+    for link in folder_links_since(store.catalog, bucket.id, since_ms, store.clock.now_ms()):
+        yield Principal.of_link(link, None)
+    for account in store.catalog.accounts():
+        grants = (each for each in account.grants() if each.bucket == bucket.id)
+        dates = [account.given_ms(each) for each in grants if key.startswith(each.folder.encode())]
+        if dates and min(dates) > since_ms:
+            yield Principal.of_user(account.id, None)
 
 
 def _gains_readers(

@@ -65,12 +65,12 @@ class Placer:
         Raises NotAllowedHere.
         """
         newest = await self._objects.newest(bucket.id, wanted.path)
-        if is_taken:
-            found = placement_if_taken(wanted)
-        elif newest is None or not newest.has_data:
+        if newest is None or not newest.has_data:
             found = placement_if_free(wanted, newest)
         else:
             found = placement(wanted, self._occupant(bucket, wanted, source, newest), self.rules)
+        if is_taken and found is not Placement.IS_BACK:
+            found = placement_if_taken(wanted)
         if found is Placement.BESIDE:
             return await self._beside(bucket, wanted, source)
         return Place(found, wanted.path, newest)

@@ -100,7 +100,8 @@ class _Choice:
             return None
         # An earlier generation may have the path of which an older release kept only the digest.
         former = path_at(entry.attributes, entry.key, self._point.to_ms)
-        if former and (path := self._source.path_with(former.digest)):
+        path = self._source.path_with(former.digest) if former and former.path is None else None
+        if path is not None and path.startswith(self._point.prefix):
             return Wanted(entry, path, end.at_ms if end else None, former)
         return wanted_at(entry, end, self._point)
 

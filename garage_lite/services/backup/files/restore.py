@@ -437,7 +437,7 @@ class FileRestoreJob(BucketJob):
             await self._restore_version(source, chosen, is_taken=False)
 
     async def _restore_version(self, source: Source, chosen: Chosen, is_taken: bool) -> bool:
-        """Return whether it restores the version. Raises the errors that would recur for all."""
+        """Return whether the version is back now. Raises the errors that would recur for all."""
         entry = chosen.entry
         restore = partial(
             self._writer.restore, chosen, is_taken=is_taken, was_damaged=entry.key in self._damaged
@@ -462,7 +462,8 @@ class FileRestoreJob(BucketJob):
             self._fail(entry.key, str(error))
         else:
             self._count(source, chosen, result)
-            return result.outcome is Outcome.RESTORED
+            is_back = result.place.placement is Placement.IS_BACK and not chosen.wanted.is_suspect
+            return is_back or result.outcome is Outcome.RESTORED
         return False
 
     def _count(self, source: Source, chosen: Chosen, result: Result) -> None:

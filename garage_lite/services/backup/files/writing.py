@@ -191,7 +191,10 @@ class VersionWriter:
         bucket = await services.catalog.confirmed_bucket(self._job.bucket)
         if _file(place.newest) and self._request.keeps_replaced:
             check_versioning(bucket)
-        check_readers(services, bucket, chosen.wanted, saved, place.key)
+        if warning := check_readers(
+            services, bucket, chosen.wanted, saved, place.key, chosen.made_ms
+        ):
+            self._job.report.warn(warning)
         if self.room is not None:
             if saved.size > self.room:
                 raise QuotaExceeded

@@ -47,6 +47,7 @@ def _may_unwatch(ctx: RequestContext, change: Burst) -> bool:
 
 def _as_json(ctx: RequestContext, change: Burst, hold: Hold) -> dict[str, Any]:
     admin = ctx.node.admin
+    expired_ms = admin.storage.mass_changes.expired_since(change)
     is_person = change.by.startswith(ADMINISTRATOR)
     return {
         "id": change.id,
@@ -65,6 +66,7 @@ def _as_json(ctx: RequestContext, change: Burst, hold: Hold) -> dict[str, Any]:
         "person": (change.by_name or "admin") if is_person else None,
         "hasVersions": change.has_versions,
         "isBack": admin.storage.mass_changes.is_back(change),
+        "expiredSince": expired_ms and format_date(expired_ms),
         "canUnwatch": _may_unwatch(ctx, change),
     }
 
