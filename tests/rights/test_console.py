@@ -164,10 +164,13 @@ async def things_of_others(caller, files):
     job = await ask("POST", f"{files}/jobs", kind="copy", keys=["private/file"], to="theirs/")
     now = datetime.now(UTC).isoformat()
     restore = await ask("POST", "/v2/RestoreBucket", bucketId=caller.bucket_id, to=now)
+    deleted_key = (await ask("POST", "/v2/CreateKey", name="old phone"))["accessKeyId"]
+    await ask("POST", "/api/devices/lost", accessKeyId=deleted_key)
     return {
         "now": now,
         "plain_key": plain.key.access_key,
         "their_key": other.key.access_key,
+        "their_deleted_key": deleted_key,
         "their_name": other.account,
         "their_session": (await ask("GET", "/api/session"))["id"],
         "their_link": (await ask("POST", f"{files}/links?key=photos/file", seconds=600))["id"],
