@@ -14,6 +14,7 @@ from tests.e2e.browser import PASSWORD, check_accessible, check_fits, confirm, o
 from tests.e2e.conftest import ConsoleNode
 from tests.support.waiting import until
 from tests.web.console import visitor
+from tests.web.console.restores import back_up
 
 FILES = [f"Papers/{n}.doc" for n in range(40)]
 
@@ -141,6 +142,27 @@ def test_the_alert_stays_until_the_earlier_days_are_decided(page, family):
     press(page, "Close the alert")
     see(page, "The alert is closed.")
     assert family.damaged() == FILES[:2] and family.alerts() == []
+
+
+def test_earlier_days_that_have_left_the_bin_come_from_a_backup(page, family, tmp_path_factory):
+    disk = str(tmp_path_factory.mktemp("disk") / "backup")
+    family.go_to_day(1)
+    family.scramble(FILES[:2])
+    family.node.asked("SetBackupSchedule", {"destination": disk})
+    back_up(family.node, disk)
+    emptying = {"history": True, "password": PASSWORD}
+    family.owner.ask("POST", f"/api/objects/{family.id}/bin/empty", emptying)
+    family.go_to_day(3)
+    family.scramble(FILES[2:])
+    family.undo_alert()
+    see(page, "Files that come back: 38 ", "which have left the bin")
+    confirm(page, "Restore now")
+    see(page, "The alert is still open")
+    look(page, "expired")
+    press(page, "Include those days")
+    see(page, "Files that come back: 2 ", "Source: Backup")
+    confirm(page, "Restore now")
+    until(lambda: not family.damaged())
 
 
 def test_other_peoples_work_stays_and_added_files_can_go(page, family):

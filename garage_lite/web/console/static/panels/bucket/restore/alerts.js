@@ -85,9 +85,7 @@ function Steps({ alert, loaded, reload, isByFolder, goBack }) {
     return html`<${UndoSteps} ...${loaded} ...${{ author, alert, outcome, goBack }} />`;
   }
   const isLate = (job) => Date.parse(job.to) > Date.parse(before);
-  const check = (job) => html`
-    ${isLate(job) && html`<${Notice} kind="bad">${t("mass.too_late")}<//>`}
-    ${alert.others > 0 && html`<${Notice} kind="warn">${t("mass.others", { n: alert.others })}<//>`}`;
+  const check = (job) => isLate(job) && html`<${Notice} kind="bad">${t("mass.too_late")}<//>`;
   return html`<${GoBackSteps} ...${loaded} scope=${{ prefix: folder }} time=${before} ...${{ outcome, check }} />`;
 }
 

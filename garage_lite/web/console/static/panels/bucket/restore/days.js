@@ -3,7 +3,7 @@ import { ProgressBar } from "../../../parts/status.js";
 import { date, dateTime, t } from "../../../texts.js";
 import { html } from "../../../view.js";
 
-/** An alert can begin a moment before its first change, and ends only if the Undo covers all of it. */
+/** An alert can begin a moment before its first change, and is then one choice with its day. */
 function startOf(day, alertTime) {
   const isAlertDay = alertTime && date(alertTime) === date(day.since);
   return isAlertDay && Date.parse(alertTime) < Date.parse(day.since) ? alertTime : day.since;

@@ -14,9 +14,9 @@ export const warn = (text) => html`<${Notice} kind="warn">${text}<//>`;
 
 const changesFiles = (job) => job?.restored.objects > 0 || job?.deleted?.objects > 0;
 
-/** Only the versions of the backed-up bucket itself say which files have merely been moved. */
-const missesMoves = ({ destination, newFolder, bucket, bucketId }) =>
-  Boolean(destination) && (Boolean(newFolder) || bucket !== bucketId);
+/** Only the backed-up bucket itself says which files have merely been moved. */
+const missesMoves = ({ destination, bucket, bucketId }) =>
+  Boolean(destination) && bucket !== bucketId;
 
 /**
  * Whether a running preview has read its folder, and only searches the rest of the bucket now.

@@ -21,7 +21,9 @@ export const leavesOut = ({ failed, elsewhere, suspect, gone }) =>
 /** The total is an estimate, so there is no share once it has been reached. */
 export function searchProgress({ phase, scanned, expected }) {
   const label = t(`rewind.phase_${phase ?? "folder"}`);
-  if (!expected || scanned >= expected) return { label, text: label };
+  if (!scanned) return { label, text: label };
+  if (scanned >= expected)
+    return { label, text: `${label} · ${t("rewind.scanned", { n: scanned })}` };
   const share = scanned / expected;
   return { label, share, text: `${label} · ${percent(share)}` };
 }
@@ -30,7 +32,7 @@ function shownProgress(job) {
   if (job.preview || !job.destination) return searchProgress(job);
   const waiting = job.waitingFor && t("restore.waiting", { why: job.waitingFor });
   const warning = job.isPaused ? t("retrieve.paused") : waiting;
-  if (!job.total) return { ...searchProgress(job), warning };
+  if (!job.totalBytes) return { ...searchProgress(job), warning };
   return { ...progressOf({ progress: { ...job, phase: "restore" } }), warning };
 }
 

@@ -3,7 +3,7 @@ import { useQuery } from "../../../api.js";
 import { Check, withFields } from "../../../parts/dialog.js";
 import { Job } from "../../../parts/job.js";
 import { ErrorNotice, Notice, Spinner } from "../../../parts/status.js";
-import { sanitizeName, t } from "../../../texts.js";
+import { date, sanitizeName, t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 import { titleOf } from "../name.js";
 import { Days } from "./days.js";
@@ -80,6 +80,7 @@ export function UndoSteps({ bucket, status, job, reload, close, author, alert, o
   return html`<div class="stack tight">
     <p>${t("undo.hint", { name: author.name, place: sanitizeName(titleOf(bucket)) })}</p>
     ${withDays && html`<${Days} job=${withDays} time=${chosen.time} alertTime=${alertTime} choose=${chooseDay} />`}
+    <${ExpiredDays} since=${alert?.expiredSince} time=${chosen.time} choose=${chooseDay} />
     <form key="options" class="go-back undo-options" onSubmit=${withFields(() => previewWith({}))}>
       <details><summary>${t("undo.options")}</summary><div class="stack">
         <${TimeField} key=${attempt} time=${chosen.time} choose=${(time) => edit({ time })} />
@@ -88,6 +89,14 @@ export function UndoSteps({ bucket, status, job, reload, close, author, alert, o
       <button class="button small">${t("rewind.preview")}</button></form>
     ${step === "preview" && preview}
     ${step === "result" && ownJob && [report(ownJob), outcome?.(ownJob)]}</div>`;
+}
+
+/** Offers the author's changes before the alert that only a backup can still have. */
+function ExpiredDays({ since, time, choose }) {
+  if (!since || Date.parse(time) <= Date.parse(since)) return null;
+  const button = html`<button class="button small" onClick=${() => choose(since)}>
+    ${t("undo.include_expired")}</button>`;
+  return html`<${Notice} kind="warn" action=${button}>${t("undo.expired", { when: date(since) })}<//>`;
 }
 
 /** What the user may want to change after a preview or an Undo. */
