@@ -53,6 +53,8 @@ class UndoState(NamedTuple):
 
     has_missing: bool
     has_earlier: bool
+    finished: Period | None = None
+    """That of an Undo which has just ended, and has left nothing out."""
 
 
 AskUndo = Callable[[Burst, Bucket], Awaitable[UndoState]]
@@ -118,14 +120,14 @@ class MassChanges:
         periods = [each.period for each in accepted if each.bucket == bucket]
         return max((each.until_ms for each in periods if each.by == by), default=0)
 
-    def expired_since(self, change: Burst) -> int | None:
+    def expired_since(self, change: Burst, finished: Period | None = None) -> int | None:
         """Return the start of the undecided changes before an alert that have left the bin."""
         buckets = (each for each in self._catalog.buckets() if each.id.hex() == change.bucket)
         bucket = next(buckets, None)
         if bucket is None or not change.has_versions:
             return None
         start_ms = history_start_ms(bucket, self._clock.now_ms())
-        return self.records.snapshot().shared.undecided_since(change, start_ms)
+        return self.records.snapshot().shared.undecided_since(change, start_ms, finished)
 
     def _alert(self, change_id: str) -> Alert | None:
         return next((each for each in self.alerts() if each.change.id == change_id), None)
@@ -219,7 +221,7 @@ class MassChanges:
         """
 
         async def ask_undo(change: Burst, bucket: Bucket) -> UndoState:
-            return UndoState(has_missing=False, has_earlier=has_earlier)
+            return UndoState(has_missing=False, has_earlier=has_earlier, finished=period)
 
         await self.records.share()
         for alert in self.alerts():
@@ -260,7 +262,7 @@ class MassChanges:
                 self.records.on_return(change.bucket)
                 return
             undone = (Decision(change.bucket, change.period),)
-            if not undo.has_earlier and self.expired_since(change) is None:
+            if not undo.has_earlier and self.expired_since(change, undo.finished) is None:
                 await self.records.write(Record(answered=alert.ids, undone=undone))
             elif not self.is_back(change):
                 await self.records.write(Record(back=alert.ids, undone=undone))

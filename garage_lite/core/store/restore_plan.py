@@ -31,6 +31,7 @@ from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.former_names import (
     FormerPath,
     digest_of,
+    former_paths,
     path_at,
     renamed_ms,
 )
@@ -375,7 +376,8 @@ def _may_replace(wanted: Wanted, there: VersionEntry, rules: Rules) -> bool:
         return is_same_key and wanted.former is None and arrived_ms <= rules.point.to_ms
     origin = origin_of(there)
     is_copy_from_same_key = origin and origin.key_digest == digest_of(wanted.version.key)
-    is_saved_over_it = wanted.former and wanted.former.to_safety_copy
+    last_renames = former_paths(wanted.version.attributes, wanted.version.key)[-1:]
+    is_saved_over_it = any(each.to_safety_copy and each.path == there.key for each in last_renames)
     is_same_file = bool(is_same_key or is_copy_from_same_key or is_saved_over_it)
     return is_same_file or not rules.point.keeps_new
 

@@ -342,6 +342,10 @@ class ShareLinks:
                     continue
                 if self._with_moves(document, {}, now_ms) is None:
                     await self._settings.set(name, None)
+            for name, dates in self._catalog.settings(_DATES).items():
+                is_others = _node_of(name) in present and _node_of(name) != self._node
+                if not is_others and stored_ids(self._catalog).isdisjoint(dates):
+                    await self._settings.set(name, None)
             for name, document in self._catalog.settings(_BASIC).items():
                 is_others = _node_of(name) in present and _node_of(name) != self._node
                 if name.endswith(_MOVED) and not is_others:

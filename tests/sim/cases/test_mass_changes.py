@@ -338,6 +338,8 @@ async def test_earlier_changes_that_have_left_the_bin_keep_it_open_until_they_ar
     assert changes_of(box).expired_since(change) is None
     box.clock.skew_us += 22 * DAY * 10**6
     assert abs(changes_of(box).expired_since(change) - began_ms) < 1000
+    stopped = Period("laptop", began_ms, box.clock.now_ms())
+    await box.run(lambda _: changes_of(box).note_undo(home_of(box), stopped))
     await finish_undo(box, since_ms=began_ms + 4 * DAY * 1000)
     assert await is_open(box) and changes_of(box).is_back(change)
     await finish_undo(box, since_ms=began_ms)

@@ -90,6 +90,7 @@ def test_a_folder_gets_the_files_that_it_had_and_no_others(space, source, reques
     [
         ("a=1 b=2 c=3 T a>b b>c -c", True, "a=1, b=2, c=3"),
         ("b=b a=1 a=2 T b>a a>a~ a=x -a~", True, "a=2, b=b"),
+        ("a=1 T a>a~ a=x -a~ a>b a=new", True, "a=new, a (2)=1, b=x"),
         ("a=1 T a>b -b a=new", True, "a=new, a (2)=1"),
         ("a=1 T a>b -b a=new", False, "a=1"),
         ("a=1 T a>b -b a=1", False, "a=1"),

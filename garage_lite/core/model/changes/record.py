@@ -100,18 +100,23 @@ class Record:
     def unanswered(self) -> list[Burst]:
         return [each for each in self.bursts.values() if each.id not in self.answered]
 
-    def undecided_since(self, change: Burst, until_ms: int) -> int | None:
+    def undecided_since(self, change: Burst, until_ms: int, finished: Period | None) -> int | None:
         """Return the start of the author's changes before an alert and before `until_ms`, if there
-        are any that the owner has neither undone nor accepted."""
+        are any that the owner has neither undone nor accepted.
+
+        An Undo is recorded when it starts, so one since the alert counts only as `finished`.
+        """
 
         def own(decisions: Iterable[Decision]) -> list[Period]:
             return sorted(e.period for e in decisions if (e.bucket, e.period.by) == change.subject)
 
         first_ms = max([change.first_ms - EARLIER_MS, *(e.until_ms for e in own(self.accepted))])
+        undos = [each for each in own(self.undone) if each.until_ms < change.first_ms]
+        undos += [finished] if finished else []
         counted = (Decision(each.bucket, each.period) for each in self.unanswered())
         for period in own([*self.earlier, *counted]):
             since_ms = max(period.since_ms, first_ms)
-            for undone in own(self.undone):
+            for undone in sorted(undos):
                 if undone.since_ms <= since_ms + PAUSE_MS:  # A burst begins with its request.
                     since_ms = max(since_ms, undone.until_ms)
             if since_ms < min(period.until_ms, change.period.since_ms, until_ms):
