@@ -242,7 +242,9 @@ class GoingBack(Rules):
         if current.mtime_ms <= to_ms:
             return False
         if origin := origin_of(current):
-            is_file_of_then = origin.written_ms <= to_ms < (origin.lost_ms or 0)
+            # A backup may not know when it was lost. It then stays if it has been moved here.
+            lost_ms = origin.lost_ms or renamed_ms(current.attributes)
+            is_file_of_then = origin.written_ms <= to_ms < lost_ms
             return not is_file_of_then and origin.to_ms != to_ms
         source_ms: int = current.attributes.get(ORIGINAL_SINCE) or current.mtime_ms
         return source_ms > to_ms

@@ -224,17 +224,21 @@ class RestoreScan:
         if progress.phase is Phase.REMOVING:
             return
         if plan.wanted:
-            visible = [each for each in plan.wanted if self._is_shown(each.path, shown)]
-            progress.has_hidden_files |= len(visible) < len(plan.wanted)
-            plan.wanted = visible
-        if plan.wanted:
-            await self._actions.bring_back(plan)
+            await self._bring_back(plan, shown)
         progress.scanned += is_shown or self._lists_all
         job.report.examined += is_shown or bool(plan.wanted)
         if is_shown:
             self._count(plan)
         elif isinstance(plan, UndoPlan) and (plan.days or plan.missed):
             progress.has_hidden_files = True
+
+    async def _bring_back(self, plan: KeyPlan, shown: Listable) -> None:
+        """A principal learns nothing about the paths that it may not list."""
+        visible = [each for each in plan.wanted if self._is_shown(each.path, shown)]
+        self._progress.has_hidden_files |= len(visible) < len(plan.wanted)
+        plan.wanted = visible
+        if visible:
+            await self._actions.bring_back(plan)
 
     def _count(self, plan: KeyPlan) -> None:
         job, current = self._job, plan.current
