@@ -13,6 +13,10 @@ KEPT: Final = {
         "write bob a; write bob b; rename laptop a c; write desktop c; mark T; rename ann b c;"
         " save laptop c vim; go_back / T"
     ),
+    "a new file has the former name of a saved one": (
+        "write ann a.txt; mark T; save laptop a.txt office; rename ann a.txt b.txt;"
+        " write bob a.txt; go_back / T"
+    ),
     "only the safety copy is left": (
         "write bob a.txt; mark T; save desktop a.txt emacs; delete bob a.txt; go_back / T"
     ),
@@ -36,9 +40,9 @@ KEPT: Final = {
         "write ann private/a; write ann shared/a; mark T; rename bob private/a shared/b;"
         " write bob shared/b; rename ann shared/a private/a; back_up; go_back shared/ T backup"
     ),
-    "another file has the name of an expired one": (
-        "write ann a; mark T; back_up; rename ann a c; delete ann c; wait 3000000; write bob b;"
-        " rename bob b a; go_back / T backup"
+    "the owner deletes scrambled copies": (
+        "write ann a; write ann b; write ann c; write ann d; attack phone copy-delete a b c d;"
+        " delete ann a.locked b.locked c.locked d.locked; undo_alert phone; undo_alert ann"
     ),
     "a file has come back twice": (
         "write ann a; mark T; write phone a; undo phone T; rename ann a b; mark U; write phone b;"

@@ -69,6 +69,7 @@ class Version:
     is_from_another_history: bool = False
     loss: Event | None = None
     """Its deletion or replacement."""
+    is_deleted: bool = False
     stored: Stored | None = None
     """How listings show it."""
     moves: int = 0
@@ -172,6 +173,10 @@ class Record:
         self.versions.append(version)
 
     def delete(self, by: str, path: str) -> None:
+        self.current[path].is_deleted = True
+        self._lose(by, path)
+
+    def _lose(self, by: str, path: str) -> None:
         self.current.pop(path).loss = Event(self.step, by, path)
 
     def rename(self, by: str, old: str, new: str, *, with_history: bool = True) -> None:
@@ -200,7 +205,7 @@ class Record:
 
     def _make_current(self, by: str, version: Version) -> None:
         if version.path in self.current:
-            self.delete(by, version.path)
+            self._lose(by, version.path)
         for each in self.history(version.path) + self._moved_alone[version.path]:
             version.older |= {each, *each.older}
         self.current[version.path] = version

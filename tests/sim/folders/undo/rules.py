@@ -24,6 +24,9 @@ from tests.sim.folders.undo.record import (
 REQUIRED, ALLOWED = "required", "allowed"
 SUSPECT, ELSEWHERE = "suspect", "elsewhere"
 """It does not come back, and is counted under this name."""
+WITHHELD: Final = "withheld"
+"""It does not come back, and may be counted."""
+STAYS_AWAY: Final = (SUSPECT, ELSEWHERE, WITHHELD)
 EXPIRED: Final = "expired"
 """No source has it. Unless it comes back, it is counted, or the report has a warning."""
 UNKNOWN_PATH: Final = "unknown path"
@@ -64,7 +67,8 @@ class Claim(NamedTuple):
 
 
 def _optional(claims: Iterator[Claim]) -> Iterator[Claim]:
-    return (each._replace(kind=ALLOWED) for each in claims if each.kind != SUSPECT)
+    for each in claims:
+        yield each._replace(kind=WITHHELD if each.kind in STAYS_AWAY else ALLOWED)
 
 
 class Rules(ABC):
@@ -108,7 +112,12 @@ class Rules(ABC):
         return [each for each in same[same.index(version) + 1 :] if not is_safety_copy(each.path)]
 
     def _is_same_file(self, present: Version, original: Version) -> bool:
-        return any(each.content == original.content for each in present.older)
+        if original.stored not in self.record.stored:
+            return True  # Latitude: once a history has expired, only its name is left to go by.
+        if any(map(is_safety_copy, self.record.paths_of(original.content))):
+            return True  # Latitude: a safety copy knows only the name of its document.
+        is_earlier_state = any(each.content == present.content for each in original.older)
+        return is_earlier_state or any(each.content == original.content for each in present.older)
 
 
 class GoingBack(Rules):
@@ -223,6 +232,8 @@ class Undo(Rules):
                 # Latitude: taking a file out of the bin does not interrupt a series of renames.
                 path = self._path_before_renames(self._names_across_the_bin(version))
                 yield from _optional(self._of_loss(version, path))
+                if self._may_be_suspect(version):
+                    yield from self._below_damage(version)
 
     def _names_across_the_bin(self, version: Version) -> list[Event]:
         same = [each for each in self.record.versions if each.stored == version.stored]
@@ -243,10 +254,16 @@ class Undo(Rules):
             claims = self._of_own_content(version, path)
         else:
             claims = self._of_other_content(version, path)
-        if not (self._copies(version) or self._is_of_earlier_alert(version.loss)):
+        if not (self._was_current_after(version) or self._is_of_earlier_alert(version.loss)):
             yield from claims
         elif not self._has_come_back(version):
             yield from _optional(claims)
+
+    def _was_current_after(self, lost: Version) -> bool:
+        """Return whether a copy, which may be older, had its content after the loss."""
+        same = self.record.with_content(lost.content)
+        is_replaced_by_copy = any(each.path_at(lost.loss.step) == lost.path for each in same)
+        return is_replaced_by_copy or bool(self._copies(lost))
 
     def _is_of_earlier_alert(self, loss: Event) -> bool:
         """An alert can begin in the middle of a step whose losses the owner has called intended."""
@@ -259,7 +276,8 @@ class Undo(Rules):
 
     def _may_be_forgotten(self, version: Version, copy: Version) -> bool:
         # Latitude: a file may come back again if a restore has replaced it, or if it has expired.
-        if copy.stored not in self.record.stored or (copy.loss and copy.loss.by in RESTORES):
+        losses = [each.loss for each in self._copies(version) if each.loss]
+        if copy.stored not in self.record.stored or any(each.by in RESTORES for each in losses):
             return True
         # Latitude: Undo does not rely on a copy that going back has made in another history.
         is_apart = copy.is_from_another_history or copy.stored_at != version.stored_at
@@ -272,6 +290,9 @@ class Undo(Rules):
             # Latitude: what it replaced may have expired, and the owner has accepted the risk.
             yield Claim(version, path, ALLOWED)
         if upload.replaced is not None and upload is version:
+            return
+        if version.is_deleted and self._is_reported_damage(version):
+            yield Claim(version, path, WITHHELD)
             return
         if version.content in self.record.damaged:
             # Latitude: a scrambled copy under a new name is an added file too.
@@ -290,11 +311,7 @@ class Undo(Rules):
         return older.loss == upload.written and self.is_available(older)
 
     def _of_other_content(self, version: Version, path: str) -> Iterator[Claim]:
-        periods = [each for each in self._suspect_periods() if each.covers(version.written)]
-        # Known gap: ransomware that writes a scrambled copy and then deletes the original writes
-        # its first copy before the period of its alert. That copy is an ordinary file.
-        is_reported = any(version.replaced or version.stored.date_ms > p.since_ms for p in periods)
-        if is_reported and version.content in self.record.damaged:
+        if self._is_reported_damage(version):
             if self.is_available(version):
                 yield Claim(version, path, SUSPECT)
         elif self._may_be_suspect(version):
@@ -302,15 +319,48 @@ class Undo(Rules):
         else:
             yield self._wanted(version, path)
 
+    def _is_reported_damage(self, version: Version) -> bool:
+        periods = [each for each in self._suspect_periods() if each.covers(version.written)]
+        if not periods or version.content not in self.record.damaged:
+            return False
+        if version.replaced or any(version.stored.date_ms > each.since_ms for each in periods):
+            return True
+        # Known gap: ransomware that copies and deletes writes its first scrambled copy before the
+        # period of its alert. That copy is only suspect if somebody else has deleted it.
+        return version.is_deleted and version.loss.by != version.written.by
+
+    def _below_damage(self, suspect: Version) -> Iterator[Claim]:
+        """If two authors have damaged a file, it gets the content from before both."""
+        present = self.record.current.get(suspect.stored_at)
+        if present is None or not self.may_remove(present):
+            return
+        for older in (each for each in self.record.versions if each in suspect.older):
+            if older.loss and self._is_near_alert(older.loss):
+                claims = self._of_other_content(older, present.path)
+                is_required = self._is_damaged_twice(present, suspect, older)
+                yield from claims if is_required else _optional(claims)
+
+    def _is_damaged_twice(self, present: Version, suspect: Version, original: Version) -> bool:
+        """Latitude: the original is only demanded after two overwrites and nothing else."""
+        if present.replaced is not suspect or suspect.replaced is not original:
+            return False
+        if any(each.moves or self._copies(each) for each in (present, suspect, original)):
+            return False
+        has_two_authors = self._is_undone(present.written) and not self._is_undone(suspect.written)
+        is_sound = original.stored in self.record.stored and not self._may_be_suspect(original)
+        return has_two_authors and is_sound and self._is_reported_damage(suspect)
+
     def _suspect_periods(self) -> list[Period]:
         if self.restore.includes_suspect:
             return []
         return self.record.open_alerts + self.record.ended_alerts + self.record.undone
 
     def _may_be_suspect(self, version: Version) -> bool:
-        upload = self.record.upload_of(version)
+        return self._is_near_alert(self.record.upload_of(version))
+
+    def _is_near_alert(self, event: Event) -> bool:
         periods = (self.record.extended(each, MARGIN_MS) for each in self._suspect_periods())
-        return any(each.covers(upload) for each in periods)
+        return any(each.covers(event) for each in periods)
 
     def _back_or_suspect(self, version: Version, path: str) -> Iterator[Claim]:
         # Latitude: a node can't tell sound content from damage, so it may only count it.

@@ -29,10 +29,10 @@ SAVES: Final = {
 ATTACKS: Final = (
     "write",
     "delete",
-    "delete write",
-    "copy delete",
-    "write rename",
-    "rename write",
+    "delete-write",
+    "copy-delete",
+    "write-rename",
+    "rename-write",
     "save",
 )
 """What is done to each file. A scrambled copy and a renamed file get the extension ".locked"."""
@@ -181,7 +181,7 @@ class Story:
         locked = f"{path}.locked"
         if locked in self.record.current:
             return
-        for action in actions.split():
+        for action in actions.split("-"):
             if action == "write":
                 await self.write(by, path)
             elif action == "copy":

@@ -8,19 +8,23 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from tests.sim.folders.undo.record import RESTORES, Record, Version, folder_of, is_safety_copy
 from tests.sim.folders.undo.rules import (
     ELSEWHERE,
     EXPIRED,
     REQUIRED,
+    STAYS_AWAY,
     SUSPECT,
     UNKNOWN_PATH,
     Claim,
     Restore,
     rules_for,
 )
+
+_NUMBER: Final = re.compile(r" \(\d+\)")
+_WARNINGS_OF_EXPIRY: Final = ("lifecycle", "history", "moved")
 
 
 class Report(NamedTuple):
@@ -31,9 +35,8 @@ class Report(NamedTuple):
 
 def _is_numbered(path: str, original: str) -> bool:
     """Return whether `path` is like "name (2).txt" for "name.txt"."""
-    number = re.compile(r" \(\d+\)")
-    has_number = path != original and number.search(path) is not None
-    return has_number and number.sub("", path) == number.sub("", original)
+    has_number = path != original and _NUMBER.search(path) is not None
+    return has_number and _NUMBER.sub("", path) == _NUMBER.sub("", original)
 
 
 class Verdict:
@@ -58,7 +61,7 @@ class Verdict:
             each
             for each in self.claims
             if each.version.content == self._appeared.get(path)
-            and each.kind not in (SUSPECT, ELSEWHERE)
+            and each.kind not in STAYS_AWAY
             and (path == each.path or _is_numbered(path, each.path))
         ]
 
@@ -89,8 +92,15 @@ class Verdict:
 
     def _is_newer_loss(self, claim: Claim) -> bool:
         """Of several losses of one file, the newest gets the name."""
-        others = self._claims_for(claim.path)
-        return bool(others) and all(claim.version.descends_from(each.version) for each in others)
+        others = [each.version for each in self._claims_for(claim.path)]
+        # Latitude: if a rename has put the two into different histories, either may get it.
+        if any(self._are_apart(each, claim.version) for each in others):
+            return False
+        return bool(others) and all(map(claim.version.descends_from, others))
+
+    def _are_apart(self, one: Version, other: Version) -> bool:
+        paths = self._record.paths_of(one.content) | self._record.paths_of(other.content)
+        return one.stored_at != other.stored_at or any(map(is_safety_copy, paths))
 
     def _of_present_files(self) -> Iterator[str]:
         rules, removes_new = self._rules, not self._restore.keeps_new
@@ -115,9 +125,10 @@ class Verdict:
         paths = [path for path, content in self._after.items() if content == claim.version.content]
         if not all(map(is_safety_copy, paths)):
             return True
-        # Latitude: a safety copy is enough if its document has moved, or another has its name.
+        # Latitude: a safety copy is enough if its document has moved or expired, or lost its name.
         has_moved = claim.version.moved_step > self._restore.to
-        return bool(paths) and (has_moved or self._is_name_taken(claim))
+        is_old = self._record.is_before_the_bin(claim.version.loss.step)
+        return bool(paths) and (has_moved or is_old or self._is_name_taken(claim))
 
     def _is_settled(self, suspect: int, path: str) -> bool:
         """Latitude: suspect content needs no count if a restored file has its name."""
@@ -137,18 +148,15 @@ class Verdict:
             yield f"not counted as suspect: {suspect}"
         # Latitude: an expired version may leave no trace, so a warning is enough for it.
         lost = self._missing(UNKNOWN_PATH)
-        if not self._report.warnings:
+        if self._report.warnings.isdisjoint(_WARNINGS_OF_EXPIRY):
             lost |= self._missing(EXPIRED)
         if len(lost) > counts["failed"] + counts["gone"] + counts[ELSEWHERE]:
             yield f"not counted: {lost}"
 
-    def _has_contested_path(self) -> bool:
-        wanted = {(each.path, each.version) for each in self.claims}
-        return len({path for path, _ in wanted}) < len(wanted)
-
-    def _contents_wanted_twice(self) -> int:
-        versions = {each.version for each in self.claims}
-        return len(versions) - len({each.content for each in versions})
+    def _rivals(self) -> int:
+        """Count the versions that want a path, or a numbered name, which another wants too."""
+        wanted = {(_NUMBER.sub("", each.path), each.version) for each in self.claims}
+        return len(wanted) - len({path for path, _ in wanted})
 
     def wrong_counts(self, preview: Report) -> Iterator[str]:
         counts, foreseen = self._report.counts, preview.counts.copy()
@@ -156,11 +164,11 @@ class Verdict:
         if 0 < foreseen["deleted"] - counts["deleted"] <= counts["replaced"]:
             foreseen["deleted"] = counts["deleted"]
         # Latitude: a preview does not notice if versions of two histories want the same path.
-        if self._has_contested_path():
-            for name in ("beside", "replaced", SUSPECT):
+        for name in ("restored", "replaced", SUSPECT):
+            if 0 < foreseen[name] - counts[name] <= self._rivals():
                 foreseen[name] = counts[name]
-            if 0 < foreseen["restored"] - counts["restored"] <= self._contents_wanted_twice():
-                foreseen["restored"] = counts["restored"]
+        if abs(foreseen["beside"] - counts["beside"]) <= self._rivals():
+            foreseen["beside"] = counts["beside"]
         if foreseen != counts:
             yield f"the preview differs: {dict(preview.counts)} and {dict(counts)}"
         before, appeared = self._record.current.keys(), self._appeared.keys()
