@@ -345,7 +345,8 @@ def placement_if_taken(wanted: Wanted) -> Placement:
     """Decide what happens at a path that another file gets or keeps."""
     if wanted.path.endswith(b"/"):
         return Placement.IS_BACK
-    return Placement.STAYS if wanted.only_if_overwritten else Placement.BESIDE
+    is_beside_already = wanted.only_if_overwritten and wanted.version.is_latest
+    return Placement.STAYS if is_beside_already else Placement.BESIDE
 
 
 def placement(wanted: Wanted, occupant: Occupant, rules: Rules) -> Placement:

@@ -212,8 +212,10 @@ class _UndoKey(KeyPlanner):
         """Two devices have damaged the file. The Undo of neither would give it good content."""
         loss = _Loss(version, end, all_paths(version))
         wanted = self._wanted(loss, loss.paths[-1])
-        if any(each.covers(end.by, end.at_ms) for each in self._undo.facts.undone):
-            self.plan.wanted.pop()  # The owner has decided that it is damaged.
+        is_known_damage = any(each.covers(end.by, end.at_ms) for each in self._undo.facts.undone)
+        # A backup gives no version twice, so there the count must tell the owner of the damage.
+        if is_known_damage and not self._undo.reach.is_backup:
+            self.plan.wanted.pop()
         self.plan.want(wanted)
 
     def _consider_marker(self, marker: VersionEntry) -> None:

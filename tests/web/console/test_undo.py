@@ -82,6 +82,7 @@ HISTORIES = {
     "saved twice": ("a.doc=1", "a.doc>a.bak a.doc=x a.doc=y", "a.bak=1, a.doc=1"),
     "the same content was there earlier": ("a=1 b=1 b:b=2", "b>a", "a=2, a (2)=1"),
     "added, and then joined": ("b=1", "b=x a=new a=y b:a>b", "a=new, b=y, b (2)=1"),
+    "saved by both": ("a=1", "a>a~ a=x b:a>a~ b:a=edit", "a=edit, a (2)=1, a~=x"),
     "the time is inside a save": ("a=1 n.tmp=x", "n.tmp>a", "a=1"),
 }
 """The steps before the chosen time and after it, and the files after the Undo."""
@@ -103,7 +104,7 @@ def test_the_rules(space, source):
     )
     preview, job = (undo(space, to, source, confirm=each) for each in (False, True))
     assert files(space) == expected
-    assert preview["beside"]["objects"] == job["beside"]["objects"] == 6
+    assert preview["beside"]["objects"] == job["beside"]["objects"] == 7
     assert counts(undo(space, to, source)) == (0, 0, 0)
 
 

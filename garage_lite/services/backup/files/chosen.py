@@ -244,13 +244,15 @@ def _packed(wanted: Wanted) -> bytes:
     """Of its version, this keeps what a rename changes."""
     _, *fields = wanted
     key, attributes = wanted.version.key, wanted.version.attributes.pack()
-    packed: bytes = msgpack.packb([key, attributes, fields])
+    packed: bytes = msgpack.packb([key, attributes, wanted.version.is_latest, fields])
     return packed
 
 
 def _unpacked(packed: bytes, entry: Entry) -> Wanted:
-    key, attributes, fields = msgpack.unpackb(packed)
-    version = in_place(entry).version._replace(key=key, attributes=LwwMap.unpack(attributes))
+    key, attributes, is_latest, fields = msgpack.unpackb(packed)
+    version = in_place(entry).version._replace(
+        key=key, is_latest=is_latest, attributes=LwwMap.unpack(attributes)
+    )
     wanted = Wanted(version, *fields)
     return wanted._replace(former=wanted.former and FormerPath(*wanted.former))
 
