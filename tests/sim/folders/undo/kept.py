@@ -20,6 +20,13 @@ KEPT: Final = {
     "only the safety copy is left": (
         "write bob a.txt; mark T; save desktop a.txt emacs; delete bob a.txt; go_back / T"
     ),
+    "another device replaces the safety copy": (
+        "write bob a.txt; mark T; save desktop a.txt emacs; save laptop a.txt emacs; undo desktop T"
+    ),
+    "only a backup has a file that was damaged twice": (
+        "write bob a; mark T; attack laptop write a; mark U; attack phone write a; undo laptop T;"
+        " back_up; wait 2900000; undo phone U backup"
+    ),
     "a file is moved in and then saved": (
         "write bob work/a; mark T; rename bob work/a shared/a; save desktop shared/a vim;"
         " go_back shared/ T"

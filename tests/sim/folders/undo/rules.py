@@ -185,7 +185,10 @@ class GoingBack(Rules):
 
     def may_remove(self, present: Version) -> bool:
         is_new = is_safety_copy(present.path) or not self._is_of_then(present)
-        return is_new and self._is_inside(present.path)
+        # Latitude: for a time before the bin begins, a restored copy may count as a new file.
+        is_later_copy = present.written.by in RESTORES and present.written.step > self.restore.to
+        may_seem_new = is_later_copy and self.record.is_before_the_bin(self.restore.to)
+        return (is_new or may_seem_new) and self._is_inside(present.path)
 
     def must_remove(self, present: Version) -> bool:
         # Latitude: the later version of an older file may stay if the earlier one can't come back.
@@ -211,7 +214,12 @@ class GoingBackFromBackup(GoingBack):
         return is_in_earlier or self._is_in_later(version)
 
     def claims(self) -> Iterator[Claim]:
-        yield from super().claims()
+        for claim in super().claims():
+            yield claim
+            # Latitude: if an editor has saved over a restored copy, it may get that copy's path.
+            if any(map(is_safety_copy, self.record.paths_of(claim.version.content))):
+                for copy in self._copies(claim.version):
+                    yield Claim(claim.version, copy.path, ALLOWED)
         # Latitude: where no later generation has a file's history, the earlier one's state counts.
         for generation in self._earlier():
             for version in self.record.versions:
@@ -254,7 +262,12 @@ class Undo(Rules):
             claims = self._of_own_content(version, path)
         else:
             claims = self._of_other_content(version, path)
-        if not (self._was_current_after(version) or self._is_of_earlier_alert(version.loss)):
+        is_optional = (
+            self._was_current_after(version)
+            or self._is_of_earlier_alert(version.loss)
+            or self._is_lost_as_safety_copy(version)
+        )
+        if not is_optional:
             yield from claims
         elif not self._has_come_back(version):
             yield from _optional(claims)
@@ -264,6 +277,13 @@ class Undo(Rules):
         same = self.record.with_content(lost.content)
         is_replaced_by_copy = any(each.path_at(lost.loss.step) == lost.path for each in same)
         return is_replaced_by_copy or bool(self._copies(lost))
+
+    def _is_lost_as_safety_copy(self, version: Version) -> bool:
+        """Latitude: once its document has moved, a safety copy counts as a renamed file. If
+        somebody else deletes that, it is their loss to undo."""
+        same = self.record.with_content(version.content)
+        losses = [each.loss for each in same if is_safety_copy(each.path) and each.loss]
+        return version.moved_step > version.loss.step and not all(map(self._is_undone, losses))
 
     def _is_of_earlier_alert(self, loss: Event) -> bool:
         """An alert can begin in the middle of a step whose losses the owner has called intended."""
