@@ -366,7 +366,7 @@ class Undo(Rules):
             return False
         if any(each.moves or self._copies(each) for each in (present, suspect, original)):
             return False
-        has_two_authors = self._is_undone(present.written) and not self._is_undone(suspect.written)
+        has_two_authors = self._is_undone(present.written) and suspect.written.by != self.restore.by
         is_sound = original.stored in self.record.stored and not self._may_be_suspect(original)
         return has_two_authors and is_sound and self._is_reported_damage(suspect)
 
