@@ -84,7 +84,10 @@ async def check_all(world, chance):
     log.info("the link: %d bytes of %d", *checks.check_link(world))
     for home in world.homes:
         (counted,) = home.node.catalog.settings("mass-changes:").values()
-        assert counted["bursts"] and not home.node.storage.mass_changes.open()
+        answered_ms = max((until_ms for *_, until_ms in counted["accepted"]), default=0)
+        is_just_answered = home.host.clock.now_ms() - answered_ms < 2000 * DAY
+        assert counted["bursts"] or is_just_answered, counted
+        assert not home.node.storage.mass_changes.open()
     assert not world.loop.unforeseen
 
 

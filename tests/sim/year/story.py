@@ -106,7 +106,10 @@ class Backup:
     async def lose_pack(self):
         name = await self._victim()
         if self.is_local:
-            self.host.host.files.remove(f"{FOLDER}/{name}")
+            path = f"{FOLDER}/{name}"
+            self.host.host.files.remove(path)
+            # A later power cut must not bring the pack back.
+            self.host.host.files.sync_directory(path.rpartition("/")[0])
             return
         version = await self.host.run(self.vault.find(name))
         keys = [DeleteKey(name.encode(), version.version_id, bypass=True)]
