@@ -97,6 +97,12 @@ def test_restores_on_three_nodes(seed: int) -> None:
 
 
 @pytest.mark.tier("medium")
+@pytest.mark.parametrize("seed", [553, 1064, 1358, 1453])
+def test_a_seed_that_found_a_fault_of_restores(seed: int) -> None:
+    Run(seed, nodes=1).check()
+
+
+@pytest.mark.tier("medium")
 @pytest.mark.parametrize("name", KEPT)
 def test_a_kept_history_of_restores(name: str) -> None:
     Run(steps=steps_of(KEPT[name])).check()

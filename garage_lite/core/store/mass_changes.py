@@ -112,7 +112,9 @@ class MassChanges:
 
     def undone(self, bucket: str) -> list[Period]:
         """Return the periods of confirmed Undos, and of the alerts whose files came back."""
-        return [each.period for each in self.records.undone() if each.bucket == bucket]
+        accepted = self.records.snapshot().shared.accepted  # An answer may cross such an end.
+        undone = (each for each in self.records.undone() if each not in accepted)
+        return [each.period for each in undone if each.bucket == bucket]
 
     def accepted_until(self, bucket: str, by: str) -> int:
         """Return up to when an author's changes were answered as intended, or 0."""

@@ -245,7 +245,7 @@ class GoingBack(Rules):
             # A backup may not know when it was lost. It then stays if it has been moved here.
             lost_ms = origin.lost_ms or renamed_ms(current.attributes)
             is_file_of_then = origin.written_ms <= to_ms < lost_ms
-            return not is_file_of_then and origin.to_ms != to_ms
+            return not is_file_of_then and not origin.is_from(self.point)
         source_ms: int = current.attributes.get(ORIGINAL_SINCE) or current.mtime_ms
         return source_ms > to_ms
 
@@ -330,8 +330,6 @@ class Occupant(NamedTuple):
     has_same_content: bool
     is_equivalent: bool
     """Whether a copy would change nothing, not even its headers."""
-    is_just_restored: bool = False
-    """Whether this restore has put it there."""
 
 
 def placement_if_free(wanted: Wanted, marker: ObjectVersion | None) -> Placement:
@@ -353,7 +351,7 @@ def placement(wanted: Wanted, occupant: Occupant, rules: Rules) -> Placement:
     """Decide what happens at a path that has a file."""
     if occupant.is_equivalent and not would_go_to_bin(wanted, occupant.version, rules):
         return Placement.IS_BACK
-    if not occupant.is_just_restored and _may_replace(wanted, occupant.version, rules):
+    if _may_replace(wanted, occupant.version, rules):
         return Placement.REPLACE
     if occupant.has_same_content:
         return Placement.IS_BACK

@@ -52,8 +52,13 @@ class Origin(NamedTuple):
     written_ms: int
     written_by: str | None
     lost_ms: int | None
-    to_ms: int | None
-    """The time that the restore went back to. None for an Undo."""
+    to_ms: int
+    undone_author: str | None
+    """These two are those of the restore's `RestorePoint`."""
+
+    def is_from(self, point: RestorePoint) -> bool:
+        """Return whether this restore, or an earlier run of the same one, has made the copy."""
+        return (self.to_ms, self.undone_author) == (point.to_ms, point.author)
 
 
 class MovedVersion(NamedTuple):
@@ -72,10 +77,15 @@ def origin_of(entry: VersionEntry) -> Origin | None:
 
 
 def origin_for_copy(source: VersionEntry, lost_ms: int | None, point: RestorePoint) -> Origin:
-    to_ms = None if point.author else point.to_ms
     written = content_written(source)
     return Origin(
-        identity_of(source), digest_of(source.key), written.at_ms, written.by, lost_ms, to_ms
+        identity_of(source),
+        digest_of(source.key),
+        written.at_ms,
+        written.by,
+        lost_ms,
+        point.to_ms,
+        point.author,
     )
 
 

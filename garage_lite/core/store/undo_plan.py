@@ -127,6 +127,9 @@ class Undo(Rules):
         return change.at_ms > self.point.to_ms and self.is_author(change.by, path)
 
     def takes_back(self, current: VersionEntry) -> bool:
+        origin = origin_of(current)
+        if origin is not None and origin.is_from(self.point):
+            return False
         if not self.includes(content_written(current), current.key):
             return False
         # Whoever else has given it this name has chosen it to be there.
@@ -194,6 +197,8 @@ class _UndoKey(KeyPlanner):
     def _is_below_damage(self, version: VersionEntry, end: Change) -> bool:
         """Return whether the current version has replaced only damage, which replaced this."""
         plan, undo = self.plan, self._undo
+        if undo.reach.is_backup:
+            return False  # A generation does not know what is current now.
         if not plan.wanted or not version.size or plan.current.is_marker:
             return False
         has_only_suspect = all(each.is_suspect and each.path == version.key for each in plan.wanted)
@@ -212,10 +217,8 @@ class _UndoKey(KeyPlanner):
         """Two devices have damaged the file. The Undo of neither would give it good content."""
         loss = _Loss(version, end, all_paths(version))
         wanted = self._wanted(loss, loss.paths[-1])
-        is_known_damage = any(each.covers(end.by, end.at_ms) for each in self._undo.facts.undone)
-        # A backup gives no version twice, so there the count must tell the owner of the damage.
-        if is_known_damage and not self._undo.reach.is_backup:
-            self.plan.wanted.pop()
+        if any(each.covers(end.by, end.at_ms) for each in self._undo.facts.undone):
+            self.plan.wanted.pop()  # The owner has decided that it is damaged.
         self.plan.want(wanted)
 
     def _consider_marker(self, marker: VersionEntry) -> None:

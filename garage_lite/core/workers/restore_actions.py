@@ -86,7 +86,7 @@ class RestoreActions:
         self._job, self._files, self._progress = job, files, progress
         self._services, self._point = job.services, rules.point
         self._attempts = attempts
-        self._placer = Placer(job.services.objects, rules, self._is_later)
+        self._placer = Placer(job.services.objects, rules)
         self.room: int | None = None
         """For a preview, the bytes that copies may still add."""
 

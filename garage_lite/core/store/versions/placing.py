@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import NotAllowedHere
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
-from garage_lite.core.store.listing.pages import VersionEntry, version_entry
+from garage_lite.core.store.listing.pages import version_entry
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_plan import (
     Occupant,
@@ -25,7 +24,6 @@ from garage_lite.core.store.restore_plan import (
     placement_if_taken,
     would_go_to_bin,
 )
-from garage_lite.core.store.timeline import origin_of
 from garage_lite.core.store.versions.rename_copy import turn
 from garage_lite.core.text.coded import coded
 
@@ -47,11 +45,8 @@ class Place(NamedTuple):
 
 
 class Placer:
-    def __init__(
-        self, objects: Objects, rules: Rules, is_later: Callable[[VersionEntry], bool]
-    ) -> None:
-        """`is_later` tells whether a version was written after the restore began."""
-        self._objects, self.rules, self._is_later = objects, rules, is_later
+    def __init__(self, objects: Objects, rules: Rules) -> None:
+        self._objects, self.rules = objects, rules
 
     def holding(self, bucket: Bucket, path: bytes) -> AbstractAsyncContextManager[None]:
         """Keep other versions from taking this path or its numbered names, until one is written."""
@@ -83,7 +78,6 @@ class Placer:
             there,
             has_same_content(newest, source),
             is_equivalent(bucket, newest, source),
-            is_just_restored=origin_of(there) is not None and self._is_later(there),
         )
 
     async def _beside(self, bucket: Bucket, wanted: Wanted, source: ObjectVersion) -> Place:

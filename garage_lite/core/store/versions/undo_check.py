@@ -69,7 +69,7 @@ async def _has_missing(objects: Objects, bucket: Bucket, undo: Undo, plan: KeyPl
             continue  # A folder comes back with its files.
         try:
             source = await objects.head(bucket.id, wanted.version.key, wanted.version.version_id)
-            place = await Placer(objects, undo, lambda _: False).find(bucket, wanted, source)
+            place = await Placer(objects, undo).find(bucket, wanted, source)
         except CallerError:  # It has just expired, or no name is free for it.
             return True
         if place.needs_write:

@@ -104,8 +104,7 @@ class VersionWriter:
     ) -> None:
         self._job, self._services, self._request = job, job.services, request
         self._source, self._on_read = source, on_read
-        is_later = partial(job.confirmed.is_before, clock=job.services.clock)
-        self._placer = Placer(job.services.objects, rules, is_later)
+        self._placer = Placer(job.services.objects, rules)
         self.room: int | None = None
         """For a preview, the bytes that the quota leaves."""
 

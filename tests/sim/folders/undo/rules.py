@@ -301,7 +301,8 @@ class Undo(Rules):
             return True
         # Latitude: Undo does not rely on a copy that going back has made in another history.
         is_apart = copy.is_from_another_history or copy.stored_at != version.stored_at
-        return copy.written.by == GOING_BACK and is_apart
+        is_from_safety_copy = any(map(is_safety_copy, self.record.paths_of(version.content)))
+        return copy.written.by == GOING_BACK and (is_apart or is_from_safety_copy)
 
     def _of_own_content(self, version: Version, path: str) -> Iterator[Claim]:
         """Only the first content of a file that the author added comes back."""

@@ -140,8 +140,9 @@ class Story:
 
     async def rename(self, by: str, old: str, new: str) -> None:
         if old in self.record.current and old != new:
-            # On a drive, a name that extends the old one leaves the history where it is.
-            self.record.rename(by, old, new, with_history=by in PEOPLE or not new.startswith(old))
+            # On a drive, adding another kind of extension leaves the history where it is.
+            is_extended = new.startswith(old) and new.rpartition(".")[2] != old.rpartition(".")[2]
+            self.record.rename(by, old, new, with_history=by in PEOPLE or not is_extended)
             await self._move(by, old, new)
 
     async def move_folder(self, by: str, old: str, new: str) -> None:
