@@ -45,6 +45,8 @@ class FormerPath(NamedTuple):
     """Whether a drive took the rename for a step of a save (core/store/files/saving.py)."""
     left_history: bool = False
     """Whether older versions of the file stayed under this path."""
+    was_replaced: bool = False
+    """Whether it moved only as an old version, below newer content."""
     digest: str = ""
     """Empty if even that is not known."""
 

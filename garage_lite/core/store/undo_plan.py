@@ -254,7 +254,9 @@ class _UndoKey(KeyPlanner):
         for count, former in enumerate(left, 1):
             rename = Change(former.until_ms, former.renamed_by)
             if former.to_safety_copy and self._undo.includes(rename, version.key):
-                return _Loss(version, rename, left[:count], is_only_renamed=True)
+                # A safety copy returns to its document only when the save is over.
+                later = [each.path for each in all_paths(version)[len(left) + 1 :]]
+                return _Loss(version, rename, left[:count], former.path not in later)
         return None
 
     def _consider_loss(self, loss: _Loss) -> None:

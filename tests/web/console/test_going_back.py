@@ -148,6 +148,14 @@ def test_a_file_does_not_return_to_a_folder_that_was_shared_since(space, shared,
     assert ("p/lease" in files(space)) == (shared == "before")
 
 
+@pytest.mark.parametrize("move", ["p/ a/lease>p/lease", "a>p"])
+def test_removing_a_version_does_not_publish_the_one_before_it(space, move):
+    to = play(space, f"a/ a/lease=secret a/lease=redacted {move} T p/lease=edited")
+    _, redacted, _ = space.s3("list_object_versions", Prefix="p/lease")["Versions"]
+    space.s3("delete_object", Key="p/lease", VersionId=redacted["VersionId"])
+    assert go_back(space, to)["failed"] == 1 and listed(space) == "p/lease=edited"
+
+
 def test_the_preview_warns_of_a_link_that_is_newer_than_a_deletion(space):
     to = play(space, "p/ p/a=1 T -p/a")
     moment()

@@ -7,6 +7,7 @@ return to a folder that it has left, if that folder has been shared with somebod
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import pairwise
 from posixpath import commonprefix
 from typing import Final
 
@@ -20,10 +21,12 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Kind, Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.store.files.scope import Store
+from garage_lite.core.store.files.selection import parent_of
+from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import LINK_WARNING, RestoreWarning
 from garage_lite.core.store.restore_plan import Wanted
 from garage_lite.core.store.share_links import bucket_links, folder_links_since
-from garage_lite.core.store.timeline import NEVER_MS
+from garage_lite.core.store.timeline import NEVER_MS, all_paths
 from garage_lite.core.text.coded import coded
 
 _UNSHARED_KEY: Final = b"\0"
@@ -59,6 +62,8 @@ def check_readers(
     `seen_ms` stands in for the time of a loss that a backup has not seen.
     """
     earlier = wanted.former.path if wanted.former else None
+    if _was_never_current_at(wanted.version, earlier if wanted.is_new_there else wanted.path):
+        raise NotAllowedHere(_MOVED)
     if wanted.is_new_there and _gains_readers(store, bucket, version, earlier, key):
         raise NotAllowedHere(_MOVED)
     if key != wanted.path and _gains_readers(store, bucket, version, wanted.path, key):
@@ -76,6 +81,16 @@ def check_readers(
         if principal.kind is Kind.LINK:  # Unlike people, its visitors can't read old versions.
             warning = LINK_WARNING
     return warning
+
+
+def _was_never_current_at(version: VersionEntry, path: bytes | None) -> bool:
+    """Return whether a version came into the folder of a path only below newer content. It seems
+    to have been current there once that content has expired or was deleted permanently."""
+    if path is None or version.is_latest or not version.size:
+        return False
+    paths = all_paths(version)
+    shown = [paths[0], *(new for old, new in pairwise(paths) if not old.was_replaced)]
+    return not any(each.path is None or parent_of(each.path) == parent_of(path) for each in shown)
 
 
 def _given_since(store: Store, bucket: Bucket, key: bytes, since_ms: int) -> Iterator[Principal]:

@@ -145,6 +145,7 @@ class _Rename:
         """The copy of the newest version of the last pass."""
         self._has_newer = False
         """Whether the old name was written to during the last pass."""
+        self._newest_data: VersionTimestamp | None = None
         self._leaves_history = False
         """Whether the current version moves without an older one that may have content."""
 
@@ -196,6 +197,7 @@ class _Rename:
         newest = await self._checked_versions(here.versions) if plan.visible(here.alive) else []
         if not newest or (self._options.is_old and not plan.visible(there)):
             raise RenameRefused(Obstacle.GONE)
+        self._newest_data = next((one.timestamp for one in newest if one.has_data), None)
         survey = _Survey(newest[0], there, read)
         if (current := plan.visible(there)) is not None:
             await self._survey_target(survey, newest, current)
@@ -366,6 +368,7 @@ class _Rename:
             now_ms,
             self._now_us(),
             leaves_history=self._leaves_history,
+            is_replaced=self._newest_data is not None and version.timestamp < self._newest_data,
         )
         try:
             storing = VersionCopy(self._storage, bucket, key, version, copy, place)

@@ -106,7 +106,10 @@ class RenameBatches:
                     stamp = successor_of(newest, plan.first_id(token))
                     supersedes = plan.superseded_by(bucket, version, target.alive)
                 now = self._storage.clock.now_ms(), tables.next_timestamp()
-                copy = plan.copy_of(version, stamp, supersedes, request, *now)
+                is_replaced = any(each.has_data for each in copies)
+                copy = plan.copy_of(
+                    version, stamp, supersedes, request, *now, is_replaced=is_replaced
+                )
                 copies.append(copy := await self._add_content(bucket.id, version, copy, rows))
                 rows.append(Update(rowkeys.object_row(target.prefix, stamp), copy.encode()))
         except _DECLINED:

@@ -219,6 +219,7 @@ def copy_of(
     now_us: int,
     *,
     leaves_history: bool = False,
+    is_replaced: bool = False,
 ) -> ObjectVersion:
     """Return the row of a version under the new name. Its dates and its lock stay as they are.
 
@@ -233,7 +234,8 @@ def copy_of(
     names = with_former_name(version.attributes, request.source, now_ms)
     entries[FORMER_NAMES], meta = Lww(now_us, names), version.meta
     if version.has_data:
-        left = _path_left(request, FormerName(*names[-1]), leaves_history)
+        left = _path_left(request, FormerName(*names[-1]))
+        left = left._replace(left_history=leaves_history, was_replaced=is_replaced)
         entries[FORMER_PATHS] = Lww(now_us, with_former_path(version.attributes, left))
     if request.options.renamed_by:
         entries[RENAMED_BY] = Lww(now_us, list(request.options.renamed_by))
@@ -254,11 +256,9 @@ def copy_of(
     )
 
 
-def _path_left(request: RenameRequest, name: FormerName, leaves_history: bool) -> FormerPath:
+def _path_left(request: RenameRequest, name: FormerName) -> FormerPath:
     _, _, to_safety_copy = request.options.renamed_by or (None, "", False)
-    return FormerPath(
-        request.source, name.since_ms, name.until_ms, request.author, to_safety_copy, leaves_history
-    )
+    return FormerPath(request.source, name.since_ms, name.until_ms, request.author, to_safety_copy)
 
 
 def as_noncurrent(version: ObjectVersion, author: str, stamp: int, now_us: int) -> ObjectVersion:

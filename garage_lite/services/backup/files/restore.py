@@ -269,6 +269,7 @@ class FileRestoreJob(BucketJob):
     async def _undo_from_versions(self, undo: Undo) -> None:
         if self.scan.phase is Phase.BACKUP:
             return
+        await self.job.checkpoint()  # After a restart, its own record must not be among its facts.
         await announce_undo(self, undo.point)
         files = Files(self.services, ADMINISTRATOR, self._target)
         await RestoreScan(self, files, undo, self.scan).run()

@@ -31,6 +31,7 @@ def _never(*_: Any) -> bool:
 
 
 def _in_place(version: Any, end: Any, point: Any) -> Any:
+    version = version._replace(is_latest=True)  # The check of readers would refuse an old one.
     return _wanted_at(version, end, point) and restore_plan.Wanted(version, version.key, end.at_ms)
 
 

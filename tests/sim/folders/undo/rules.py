@@ -236,12 +236,22 @@ class Undo(Rules):
     def claims(self) -> Iterator[Claim]:
         for version in self.record.versions:
             if self._is_undone(version.loss):
-                yield from self._of_loss(version, self._path_before_renames(version.names))
+                yield from self._of_renamed_loss(version)
                 # Latitude: taking a file out of the bin does not interrupt a series of renames.
                 path = self._path_before_renames(self._names_across_the_bin(version))
                 yield from _optional(self._of_loss(version, path))
                 if self._may_be_suspect(version):
                     yield from self._below_damage(version)
+
+    def _of_renamed_loss(self, version: Version) -> Iterator[Claim]:
+        claims = self._of_loss(version, self._path_before_renames(version.names))
+        is_divided = self.record.ended_ms[self.restore.to] < self.restore.to_ms
+        for rename in version.names[1:]:
+            if is_divided and rename.step == self.restore.to + 1 < version.loss.step:
+                # Latitude: an alert can begin in the middle of a folder's move, after this rename.
+                yield from _optional(self._of_loss(version, rename.path))
+                claims = _optional(claims)
+        yield from claims
 
     def _names_across_the_bin(self, version: Version) -> list[Event]:
         same = [each for each in self.record.versions if each.stored == version.stored]
