@@ -252,7 +252,8 @@ async def test_a_restored_node_continues_all_its_schedules():
         await service.set_schedule(FRIEND, DAY, False, GENERATED)
         await run_all(service)
         await service.set_schedule(FOLDER, DAY)
-        await run_all(service, FOLDER)
+        await run_all(service)
+        await run_all(service, FOLDER)  # The restored backup must be the newest one.
     other = host.new_machine()
     await other.restore()
     async with serving(other, box) as (node, service):

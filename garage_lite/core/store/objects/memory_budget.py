@@ -141,7 +141,8 @@ class MemoryBudget:
         self.detached = 0
         """Bytes in flight to disk. They will be released without being reclaimed."""
         self._reclaim_after_s = reclaim_after_s
-        self._reservations: set[Reservation] = set()
+        self._reservations: dict[Reservation, None] = {}
+        """In the order of their opening, so that ties do not depend on addresses in memory."""
         self._waiters: deque[_Waiter] = deque()
         self._timer: asyncio.TimerHandle | None = None
         self._returning = asyncio.Semaphore(_RETURNING_WAITERS_MAX)
@@ -174,7 +175,7 @@ class MemoryBudget:
 
     def reservation(self, let_go: Callable[[], None]) -> Reservation:
         reservation = Reservation(self, let_go)
-        self._reservations.add(reservation)
+        self._reservations[reservation] = None
         return reservation
 
     @property
@@ -193,7 +194,7 @@ class MemoryBudget:
         return len(self._waiters) + self._held_back
 
     def unregister(self, reservation: Reservation) -> None:
-        self._reservations.discard(reservation)
+        self._reservations.pop(reservation, None)
 
     def grant_now(self, reservation: Reservation, chunk: int, room: int) -> bool:
         """Grant the request if it is already reserved, or if all of it is free and no stream is
@@ -329,13 +330,14 @@ class MemoryBudget:
     def _reclaim_from_idle(self) -> None:
         """Reclaim as much as all waiters need from idle streams, largest first."""
         before = asyncio.get_running_loop().time() - self._reclaim_after_s
-        idle = {
+        idle = [
             reservation
             for reservation in self._reservations
             if reservation.reserved and reservation.moved_at <= before
-        }
+        ]
         if idle:
-            idle -= {waiter.reservation for waiter in self._waiters}
+            waiting = {waiter.reservation for waiter in self._waiters}
+            idle = [reservation for reservation in idle if reservation not in waiting]
         for reservation in sorted(
             idle, key=lambda reservation: (-reservation.used, reservation.moved_at)
         ):
