@@ -108,7 +108,7 @@ def restore_the_deleted_file(page):
     schedule(page)
     expect(page.get_by_text("The restore is complete.")).to_be_visible(**SLOW)
     look(page, "backup-browser")
-    press(page, "Close")
+    page.get_by_role("dialog").get_by_text("Close", exact=True).click()
     page.get_by_role("main").get_by_role("link", name="Settings").click()
 
 
