@@ -97,7 +97,7 @@ def test_restores_on_three_nodes(seed: int) -> None:
 
 
 @pytest.mark.tier("medium")
-@pytest.mark.parametrize("seed", [553, 1064, 1358, 1453, 2198, 2204, 2405])
+@pytest.mark.parametrize("seed", [553, 1064, 1358, 1453, 2198, 2204, 2405, 3031])
 def test_a_seed_that_found_a_fault_of_restores(seed: int) -> None:
     Run(seed, nodes=1).check()
 

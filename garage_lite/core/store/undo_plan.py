@@ -219,6 +219,7 @@ class _UndoKey(KeyPlanner):
         wanted = self._wanted(loss, loss.paths[-1])
         if any(each.covers(end.by, end.at_ms) for each in self._undo.facts.undone):
             self.plan.wanted.pop()  # The owner has decided that it is damaged.
+        self._keep(version.etag, end.at_ms)
         self.plan.want(wanted)
 
     def _consider_marker(self, marker: VersionEntry) -> None:
