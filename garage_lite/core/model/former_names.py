@@ -54,6 +54,34 @@ class FormerPath(NamedTuple):
 _STORED_FIELDS: Final = FormerPath._fields.index("digest")
 
 
+class RenameRecord(NamedTuple):
+    """What a drive stores about a rename, in the attribute RENAMED_BY."""
+
+    author: str | None
+    old_name: str
+    may_be_safety_copy: bool
+    """Whether a program may have moved the file aside to save a new one under the old name."""
+
+
+class DriveRename(NamedTuple):
+    """The rename on a drive that gave a version its name."""
+
+    record: RenameRecord
+    timestamp: int
+    """The value of the hybrid logical clock, which orders the rename among other writes."""
+    date_us: int
+
+
+def drive_rename(attributes: LwwMap[Any]) -> DriveRename | None:
+    """Decode RENAMED_BY. Return None unless a drive has recorded the version's last rename."""
+    attribute = attributes.entries.get(RENAMED_BY)
+    if attribute is None or not attribute.value:
+        return None
+    record = RenameRecord(*attribute.value[: len(RenameRecord._fields)])
+    date_us = renamed_us(attributes, attribute.timestamp_us)
+    return DriveRename(record, attribute.timestamp_us, date_us)
+
+
 def digest_of(key: bytes) -> str:
     return blake2b(key, digest_size=6).hexdigest()
 
@@ -109,11 +137,12 @@ def former_paths(attributes: LwwMap[Any], key: bytes) -> list[FormerPath]:
 def _from_digest(attributes: LwwMap[Any], name: FormerName, keys: Sequence[bytes]) -> FormerPath:
     """Return what is known about a rename by an older release. The digest confirms its path."""
     former = FormerPath(None, name.since_ms, name.until_ms, digest=name.digest)
-    if note := attributes.get(RENAMED_BY):
-        author, path, to_safety_copy = note
-        if digest_of(path.encode()) == name.digest:
+    if rename := drive_rename(attributes):
+        record = rename.record
+        path = record.old_name.encode()
+        if digest_of(path) == name.digest:
             return former._replace(
-                path=path.encode(), renamed_by=author, to_safety_copy=to_safety_copy
+                path=path, renamed_by=record.author, to_safety_copy=record.may_be_safety_copy
             )
     folders = [key[: key.rfind(b"/") + 1] for key in keys]
     file_names = [each.encode() for each in attributes.get(FILE_NAMES) or ()]

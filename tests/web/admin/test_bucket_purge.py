@@ -7,6 +7,7 @@ import pytest
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.former_names import RenameRecord
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import (
     NO_LOCK,
@@ -228,7 +229,7 @@ async def test_only_later_renames_are_undone_after_a_clock_was_ahead(bucket):
     bucket.lone.disk.clock.us -= 10**14
     for name in ("a", "b"):
         await bucket.write("k", old := name.encode())
-        then, by = bucket.moment(), Options(renamed_by=("k", name, False))
+        then, by = bucket.moment(), Options(renamed_by=RenameRecord("k", name, False))
         request = RenameRequest(bucket.row, old, old + b"2", authorize=None, options=by)
         await rename(bucket.lone.objects.storage, request)
     await bucket.purge(then, accessKeyId="k")

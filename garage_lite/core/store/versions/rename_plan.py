@@ -34,6 +34,7 @@ from garage_lite.core.model.former_names import (
     FORMER_PATHS,
     FormerName,
     FormerPath,
+    RenameRecord,
     with_former_name,
     with_former_path,
 )
@@ -97,7 +98,7 @@ class Options(NamedTuple):
     extent: Literal["all", "undeleted", "current"] = "all"
     """The versions that move: all, those above the first delete marker, or only the current one,
     which a delete marker then replaces."""
-    renamed_by: tuple[str | None, str, bool] | None = None
+    renamed_by: RenameRecord | None = None
     is_old: bool = False
     """Whether they become old versions of the new name, at their `ReturnPlace`."""
 
@@ -257,7 +258,8 @@ def copy_of(
 
 
 def _path_left(request: RenameRequest, name: FormerName) -> FormerPath:
-    _, _, to_safety_copy = request.options.renamed_by or (None, "", False)
+    record = request.options.renamed_by
+    to_safety_copy = record is not None and record.may_be_safety_copy
     return FormerPath(request.source, name.since_ms, name.until_ms, request.author, to_safety_copy)
 
 
