@@ -61,6 +61,8 @@ class Runner:
         self._tests_max = tests_max
         self._reports = []
         self._baselines = {}
+        self._independent = set()
+        self._ends_at_failure = False
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session):
@@ -81,8 +83,7 @@ class Runner:
 
     def pytest_runtest_logreport(self, report):
         self._reports.append(report)
-        has_mutant = self._shared[0] != 0
-        if report.failed and has_mutant:
+        if report.failed and self._ends_at_failure:
             os._exit(0)
 
     @pytest.hookimpl(tryfirst=True)
@@ -132,13 +133,26 @@ class Runner:
         self._shared[0] = mutant.number
         passed = _in_child(self._run_until_failure, tried) if tried else []
         self._shared[0] = 0
-        if len(passed) < len(tried):
-            self._outcomes.record_kill(mutant, tried[len(passed)].nodeid)
-        else:
+        if len(passed) == len(tried):
             self._outcomes.record_survival(mutant, len(tried), len(affected))
+            return
+        failed = tried[len(passed)]
+        if self._passes_alone(failed):
+            self._outcomes.record_kill(mutant, failed.nodeid)
+        else:
+            print(f"Not used, as it fails alone without a mutant: {failed.nodeid}")
+            del self._baselines[failed]
+            self._try(mutant)
+
+    def _passes_alone(self, item):
+        """A test that depends on an earlier one would seem to kill every mutant."""
+        if item.function not in self._independent and _in_child(self._run_until_failure, [item]):
+            self._independent.add(item.function)
+        return item.function in self._independent
 
     def _run_until_failure(self, items):
         """Yield each test that passes. The process ends when one fails, hangs or loops."""
+        self._ends_at_failure = True
         discarded = os.open(os.devnull, os.O_WRONLY)
         for item, following in zip_longest(items, items[1:]):
             baseline = self._baselines[item]
