@@ -88,11 +88,12 @@ REQUIREMENTS: Final = {
     "browser": Requirements(
         {**_BROWSER, **_ROUTER, "lego": "lego", "pebble": "pebble"}
         | {"gcc": "gcc", "rclone": "rclone", "nginx": "nginx", "curl": "curl"}
-        | {"wg": "wireguard-tools", "wireguard-go": "wireguard-go", "vips": "libvips-tools"},
+        | {"wg": "wireguard-tools", "wireguard-go": "wireguard-go", "vips": "libvips-tools"}
+        | {"mount.davfs": "davfs2", "fusermount3": "fuse3", "ps": "procps"},
         libraries=("libc6-dev",),
         node_modules=True,
         from_conda=(environment.GECKODRIVER,),
-        outside_selection=("firefox-esr", "webkit2gtk-driver", "xvfb", "davfs2", "fuse3", "procps"),
+        outside_selection=("firefox-esr", "webkit2gtk-driver", "xvfb"),
     ),
     "applications": Requirements(
         {

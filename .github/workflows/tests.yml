@@ -14,7 +14,7 @@ permissions:
 jobs:
   part:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.everything && 180 || 40 }}
+    timeout-minutes: ${{ inputs.everything && 180 || 50 }}
     strategy:
       fail-fast: false
       matrix:

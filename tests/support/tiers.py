@@ -10,7 +10,7 @@ tests average a fifth of a second. A test that takes more than a few seconds, or
 that the standard tier does not install (see `REQUIREMENTS` in packaging/testrun.py), belongs in
 another part.
 
-CI takes about 30 minutes on two cores and must stay within 40, so of the long tier it runs only
+CI takes about 30 minutes on two cores and must stay within 50, so of the long tier it runs only
 WHOLE_IN_CI and SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
@@ -265,7 +265,25 @@ _SELECTED_CELLS: Final = (
     "one node of three-hang",
 )
 
+_MANUAL_PROMISES: Final = (
+    # No default loses a file, and Undo brings every original back.
+    "tests/e2e/test_defaults.py",
+    "tests/e2e/test_accident.py::test_every_original_comes_back[1-1]",
+    # Listings stay fast as a bucket grows.
+    "tests/sim/cases/test_listing_costs.py",
+    # Whatever depends on another server continues by itself after an outage.
+    "tests/appliance/test_outage_alerts.py",
+    "tests/notifications/test_outages.py",
+    "tests/services/backup/destinations/test_s3_outages.py",
+    "tests/services/certificates/test_outages.py",
+    "tests/services/dynamic_dns/test_outages.py",
+    "tests/services/transfer/test_outages.py",
+    "tests/web/admin/health/test_outages.py",
+)
+"""The long tests on which promises of the manual rest."""
+
 SELECTION: Final = (
+    *_MANUAL_PROMISES,
     # The pinned releases, whatever their part
     "tests/release",
     # simulator: each kind of operation and of fault
@@ -331,7 +349,6 @@ SELECTION: Final = (
     "tests/packaging/test_signing.py::test_only_the_offline_key_changes_keys",
     "tests/appliance/test_new_card.py::test_a_new_card_gets_everything_back_from_the_old_disk",
     "tests/services/auto_update/test_service.py",
-    "tests/services/dynamic_dns/test_outages.py::test_updates_go_on_after_weeks_of_an_outage[duckdns-404]",
     "tests/server/test_sparse_python.py",
     "tests/fuzz/test_fuzz.py",
     "tests/services/backup/test_released_data.py",
