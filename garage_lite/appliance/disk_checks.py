@@ -22,6 +22,9 @@ from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.sources.mounts import known_mounts
 from garage_lite.web.console.state.disk_job import DiskPlan, DoubtfulTarget
 
+StorageByPath = Mapping[str, set[str]]
+"""The physical disks below each directory, as `storage_of` names them."""
+
 _TEST_BYTES: Final = 4096
 _FOLDERS_MAX: Final = 500
 
@@ -36,7 +39,7 @@ def check_plan(
     emptying the disk already, or has done so.
     """
     if not is_begun or disk_plan.changes_to_begin(host, text, plan):
-        _check_new_places(host, text, plan, force, appliance)
+        _check_new_places(host, text, plan, force=force, appliance=appliance)
     if appliance:  # The owner of any other node can edit garage.toml.
         if disk_plan.is_copied(host, plan):  # garage.toml was changed back by hand
             refuse_moved_metadata(host.files, plan.metadata)
@@ -44,37 +47,80 @@ def check_plan(
         disk_plan.with_changes(text, disk_plan.changes_to_end(host, text, plan))
 
 
-def _check_new_places(host: Host, text: str, plan: DiskPlan, force: bool, appliance: str) -> None:
+def _check_new_places(
+    host: Host, text: str, plan: DiskPlan, *, force: bool, appliance: str
+) -> None:
+    """Raise DataDirError unless the directories that receive the files are safe and have room.
+
+    The test write comes last, so that nothing is written to a folder that is refused.
+    """
     from garage_lite.appliance.disk_room import check_room  # imported on first use
 
     metadata, listed = disk_plan.directories(text)
+    data_dirs = [each.path for each in listed]
     usable = disk_plan.usable_directories(host, listed, plan.data) if plan.data else []
-    homes = list(filter(None, [*([plan.target] if plan.target else usable), plan.new_metadata]))
-    own = [host.resolve(path) for path in (metadata, *(each.path for each in listed))]
-    is_first_half = bool(disk_plan.changes_to_begin(host, text, plan))
-    if plan.target not in (each.path for each in listed):
-        _check_outside_nodes(host, plan.target, own[:1])
-    elif is_first_half and plan.target not in usable:
+    receivers = _receivers(plan, usable)
+    real_metadata = host.resolve(metadata)
+    node_dirs = [real_metadata, *map(host.resolve, data_dirs)]
+    # A job first changes garage.toml and copies the metadata. Then the node empties the old disk.
+    changes_config = bool(disk_plan.changes_to_begin(host, text, plan))
+
+    if plan.target not in data_dirs:
+        _check_outside_nodes(host, plan.target, allowed=[real_metadata])
+    elif changes_config and plan.target not in usable:
         why = "{path} can't take the data."
         raise DataDirError(coded("disk.job.bad_target", why, path=plan.target))
-    _check_outside_nodes(host, plan.new_metadata, own)
-    leaving = [metadata] if plan.is_missing else filter(None, (plan.data, plan.metadata))
-    before = [storage_of(host.files, host.resolve(path)) for path in leaving]
-    after = {home: storage_of(host.files, host.resolve(home)) for home in homes}
-    for home in homes:
-        if MEMORY in after[home] and not all(MEMORY in each for each in before):
-            why = "{path} is in memory, so a restart would lose its files. Choose a disk."
-            raise DataDirError(coded("replace.memory", why, path=home))
-    if is_first_half or plan.is_missing:  # Otherwise the node checks, and nothing changes before.
-        check_room(host, text, plan, [*homes, *usable], force=force)
+    _check_outside_nodes(host, plan.new_metadata, allowed=node_dirs)
+
+    old_storage = _storage_by_path(host, _old_places(plan, metadata))
+    new_storage = _storage_by_path(host, receivers)
+    _refuse_move_into_memory(old_storage, new_storage)
+    if changes_config or plan.is_missing:  # Otherwise the node checks, and nothing changes before.
+        check_room(host, text, plan, [*receivers, *usable], force=force)
+
     folder = new_folder(host, text, plan)
     if not force:
-        own += map(host.resolve, homes)
-        doubt = folder and (_doubt(host, plan, folder, appliance) or _other_node(host, folder, own))
-        if doubt := doubt or _own_backup(host, metadata, set().union(*before), after):
-            raise DoubtfulTarget(doubt)
+        node_dirs.extend(map(host.resolve, receivers))
+        if folder:
+            _raise_doubt(_doubt(host, plan, folder, appliance))
+            _raise_doubt(_other_node(host, folder, node_dirs))
+        _raise_doubt(_own_backup(host, metadata, old_storage, new_storage))
     if folder:
         _check_writable(host, plan.target or plan.new_metadata)
+
+
+def _receivers(plan: DiskPlan, usable: Sequence[str]) -> list[str]:
+    """Return the directories that get files. Without a target, all usable ones get blocks."""
+    receivers = [plan.target] if plan.target else list(usable)
+    if plan.new_metadata:
+        receivers.append(plan.new_metadata)
+    return receivers
+
+
+def _old_places(plan: DiskPlan, metadata: str) -> list[str]:
+    """Return the directories that the files leave. The metadata's stands in for a missing one."""
+    if plan.is_missing:
+        return [metadata]
+    return [path for path in (plan.data, plan.metadata) if path]
+
+
+def _storage_by_path(host: Host, paths: Sequence[str]) -> StorageByPath:
+    return {path: storage_of(host.files, host.resolve(path)) for path in paths}
+
+
+def _refuse_move_into_memory(old: StorageByPath, new: StorageByPath) -> None:
+    """Raise DataDirError if files that are on a disk would move to a file system in memory."""
+    if all(MEMORY in storage for storage in old.values()):
+        return
+    for path, storage in new.items():
+        if MEMORY in storage:
+            why = "{path} is in memory, so a restart would lose its files. Choose a disk."
+            raise DataDirError(coded("replace.memory", why, path=path))
+
+
+def _raise_doubt(doubt: str | None) -> None:
+    if doubt is not None:
+        raise DoubtfulTarget(doubt)
 
 
 def _is_nodes(host: Host, path: str) -> bool:
@@ -82,7 +128,10 @@ def _is_nodes(host: Host, path: str) -> bool:
 
 
 def _check_outside_nodes(host: Host, new: str, allowed: Sequence[str]) -> None:
-    """A node would take the new directory for its own files, and may move or remove it."""
+    """Raise DataDirError if `new` is inside a directory of a node, other than those `allowed`.
+
+    That node would take the new directory for its own files, and may move or remove it.
+    """
     path = host.resolve(new or "/")
     while (path := parent_of(path)) != "/":
         if path not in allowed and _is_nodes(host, path):
@@ -102,19 +151,18 @@ def _other_node(host: Host, folder: str, own: Sequence[str]) -> str | None:
     return None
 
 
-def _own_backup(
-    host: Host, metadata: str, before: set[str], after: Mapping[str, set[str]]
-) -> str | None:
+def _own_backup(host: Host, metadata: str, old: StorageByPath, new: StorageByPath) -> str | None:
     """Return a doubt if files move to the physical disk of one of the node's backups.
 
-    `before` and `after` are results of `storage_of`. No other backup disk is asked.
+    A disk that has the files already raises no doubt. No other backup disk is asked.
     """
     from garage_lite.appliance.backup_search import search  # imported on first use
 
     for backup, mount in known_mounts(host, metadata).items():
-        for home, storage in after.items():
-            if (storage - before) & storage_of(host.files, mount) and search(host.files, backup):
-                return _beside_backup(home, backup)
+        for path, storage in new.items():
+            new_disks = storage.difference(*old.values())
+            if new_disks & storage_of(host.files, mount) and search(host.files, backup):
+                return _beside_backup(path, backup)
     return None
 
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from garage_lite.appliance.config_edit import Value, read_settings, with_setting
 from garage_lite.appliance.data_locations import DATA, METADATA
@@ -36,6 +36,18 @@ _PATH_SETTING: Final = re.compile(r".*_file|metadata_snapshots_dir|(tls|ca|clien
 _DATA_MOUNT: Final = re.compile(r".*/disk-[0-9a-f]{8}(?=/)")
 
 
+class _Extent(NamedTuple):
+    """The folder whose content leaves the old disk."""
+
+    folder: str
+    is_whole_disk: bool
+    """Whether the folder is the disk's mount point."""
+
+    def holds(self, host: Host, path: str) -> bool:
+        """Return whether a path is in the folder, and not on another disk mounted below it."""
+        return is_within(host.resolve(path), self.folder) and same_device(host, path, self.folder)
+
+
 def directories(text: str) -> tuple[str, list[DataDirectory]]:
     """Return `metadata_dir` and `data_dir`, without reading the secrets. Raises ConfigError."""
     values = parse_section(read_settings(text), "", ROOT_KEYS, "garage.toml")
@@ -48,22 +60,51 @@ def describe_disk(
 ) -> DiskPlan:
     """Return what the disk at `old` holds, as a plan without the new paths.
 
-    `text` is the content of the configuration file `source`. Raises GarageLiteError or OSError.
+    An empty `old` names the metadata's disk. `text` is the content of the configuration file
+    `source`. With `keep_metadata`, only the data directory leaves the disk. The plan gives up the
+    whole disk only if nothing of the node stays there. Raises GarageLiteError or OSError.
     """
     metadata, listed = directories(text)
-    data = _old_data(host, old or metadata, metadata, [each.path for each in listed])
-    staying = [each.path for each in listed if each.path != data] + ([target] if target else [])
-    disk, is_whole = _extent(host, data or metadata, staying)
-    if not is_whole and not is_within(host.resolve(metadata), host.resolve(old or metadata)):
+    named = old or metadata
+    data = _old_data(host, named, metadata, [each.path for each in listed])
+    directory = data or metadata
+    staying = [each.path for each in listed if each.path != data]
+    if target:
+        staying.append(target)
+    extent = _extent(host, directory, staying)
+    if not extent.is_whole_disk and not is_within(host.resolve(metadata), host.resolve(named)):
         # A folder with garage.toml stays in use, unless the user has named it.
-        disk, _ = _extent(host, data or metadata, [*staying, source])
+        extent = _extent(host, directory, [*staying, source])
 
-    def is_on_disk(path: str) -> bool:
-        return is_within(host.resolve(path), disk) and same_device(host, path, disk)
+    if data:
+        has_metadata = extent.holds(host, metadata)
+        moves_metadata = has_metadata and not keep_metadata
+    else:  # The disk has no data directory, so moving the metadata is the whole job.
+        has_metadata = moves_metadata = True
+    if moves_metadata:
+        _require_metadata(host, metadata)
 
-    has_metadata = not data or is_on_disk(metadata)
-    moves = not data or (has_metadata and not keep_metadata)
-    if moves and not host.files.exists(f"{metadata}/{METALOG}"):
+    others = _other_paths(host, text, extent, metadata)
+    stays_in_use = extent.holds(host, source)  # garage.toml itself never moves.
+    if keep_metadata and (has_metadata or others):
+        stays_in_use = True
+    return DiskPlan(
+        disk=extent.folder if extent.is_whole_disk else directory,
+        data=data,
+        metadata=metadata if moves_metadata else "",
+        others={} if keep_metadata else others,
+        is_whole_disk=extent.is_whole_disk and not stays_in_use,
+        is_missing=_is_missing(host, data),
+    )
+
+
+def _is_missing(host: Host, data: str) -> bool:
+    """Return whether the disk has a data directory whose marker can't be found."""
+    return bool(data) and not host.files.exists(f"{data}/{MARKER_NAME}")
+
+
+def _require_metadata(host: Host, metadata: str) -> None:
+    if not host.files.exists(f"{metadata}/{METALOG}"):
         raise DataDirError(
             coded(
                 "replace.no_metadata",
@@ -72,20 +113,18 @@ def describe_disk(
                 path=metadata,
             )
         )
-    others = {
+
+
+def _other_paths(host: Host, text: str, extent: _Extent, metadata: str) -> dict[str, str]:
+    """Map each further path that garage.toml names in the extent to the name of its setting.
+
+    Paths inside the metadata directory are left out, because they move with it.
+    """
+    return {
         path: f"{section}.{name}".lstrip(".")
         for section, name, path in _path_settings(read_settings(text))
-        if is_on_disk(path) and not is_within(path, metadata)
+        if extent.holds(host, path) and not is_within(path, metadata)
     }
-    keeps_files = is_on_disk(source) or (keep_metadata and bool(has_metadata or others))
-    return DiskPlan(
-        disk=disk if is_whole else data or metadata,
-        data=data,
-        metadata=metadata if moves else "",
-        others={} if keep_metadata else others,
-        is_whole_disk=is_whole and not keeps_files,
-        is_missing=bool(data) and not host.files.exists(f"{data}/{MARKER_NAME}"),
-    )
 
 
 def plan_disk(
@@ -116,16 +155,17 @@ def plan_disk(
 
 def _old_data(host: Host, old: str, metadata: str, listed: Sequence[str]) -> str:
     """Return the data directory that `old` names, or "" if it names a disk with only metadata."""
-    wanted, real = host.resolve(old), {path: host.resolve(path) for path in listed}
-    found = [path for path in listed if real[path] == wanted]
-    if not found and wanted != "/":
-        found = [path for path in listed if is_within(real[path], wanted)]
-    if not found and wanted != "/" and is_within(host.resolve(metadata), wanted):
-        found = [path for path in listed if same_device(host, path, metadata)]
-        beside = [path for path in found if parent_of(path) == parent_of(metadata)]
-        disk = _extent(host, metadata, ())[0]
-        found = beside or [path for path in found if is_within(real[path], disk)] or [""]
-    if len(found) != 1:
+    wanted = host.resolve(old)
+    real = {path: host.resolve(path) for path in listed}
+    may_be_parent = wanted != "/"  # The root contains every disk, so it names none of them.
+    matches = [path for path in listed if real[path] == wanted]
+    if not matches and may_be_parent:
+        matches = [path for path in listed if is_within(real[path], wanted)]
+        if not matches and is_within(host.resolve(metadata), wanted):
+            matches = _data_with_metadata(host, metadata, listed, real)
+            if not matches:
+                return ""
+    if len(matches) != 1:
         raise DataDirError(
             coded(
                 "replace.unknown",
@@ -134,7 +174,20 @@ def _old_data(host: Host, old: str, metadata: str, listed: Sequence[str]) -> str
                 paths=", ".join(dict.fromkeys([*listed, metadata])),
             )
         )
-    return found[0]
+    return matches[0]
+
+
+def _data_with_metadata(
+    host: Host, metadata: str, listed: Sequence[str], real: Mapping[str, str]
+) -> list[str]:
+    """Return the data directories beside the metadata, or else the others on its disk.
+
+    `real` has the resolved path of each listed directory.
+    """
+    on_device = [path for path in listed if same_device(host, path, metadata)]
+    beside = [path for path in on_device if parent_of(path) == parent_of(metadata)]
+    disk = _extent(host, metadata, staying=()).folder
+    return beside or [path for path in on_device if is_within(real[path], disk)]
 
 
 def _target(host: Host, new: str, data: str, kept: Sequence[str]) -> str:
@@ -172,7 +225,7 @@ def usable_directories(host: Host, listed: Sequence[DataDirectory], old: str) ->
     return [p for p in paths if host.files.exists(f"{p}/{MARKER_NAME}") and host.may_write(p)]
 
 
-def _extent(host: Host, directory: str, staying: Sequence[str]) -> tuple[str, bool]:
+def _extent(host: Host, directory: str, staying: Sequence[str]) -> _Extent:
     """Return the folder whose content leaves with `directory`, and whether it is a whole disk.
 
     On a file system that stays in use, that is the folder which the wizard would have made.
@@ -181,8 +234,8 @@ def _extent(host: Host, directory: str, staying: Sequence[str]) -> tuple[str, bo
     mount = managed_mount(real) or host.mount_point(real)
     for folder in (mount, parent_of(real)):
         if folder != "/" and not any(is_within(host.resolve(path), folder) for path in staying):
-            return folder, folder == mount
-    return real, False
+            return _Extent(folder, is_whole_disk=folder == mount)
+    return _Extent(real, is_whole_disk=False)
 
 
 def managed_mount(path: str) -> str:
