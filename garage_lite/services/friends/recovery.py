@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
-from functools import cache
+from enum import IntEnum
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import AccessDenied, StartupError
@@ -44,7 +44,6 @@ from garage_lite.services.friends.protocol import LATEST_US, VAULT_DAYS, Hello, 
 from garage_lite.services.friends.record import key_pair
 from garage_lite.system import SystemEntropy
 
-_UNUSABLE, _LOCKED, _OPENED = 1, 2, 3
 _ROOTS_MAX: Final = 200
 """Versions of the root that are tried. A code with a time skips a flood of them."""
 _KEY_FILES_MAX: Final = 8
@@ -156,13 +155,121 @@ async def root_versions(backend: FriendBackend, before_us: int) -> list[tuple[st
     return sorted(found, key=lambda each: -each[1].time_us)[:_ROOTS_MAX]
 
 
-async def _key_files(backend: FriendBackend) -> list[tuple[int, bytes]]:
-    """Return the newest versions of the key file with their times, newest first."""
-    return [
-        (each.time_us, await backend.read_selected(KEY_FILE, each.id, 0, KEY_FILE_BYTES_MAX) or b"")
-        for each in (await backend.history(KEY_FILE, LATEST_US))[:_KEY_FILES_MAX]
-        if each.size
-    ]
+class _KeyFile(NamedTuple):
+    time_us: int
+    content: bytes
+
+
+async def _key_files(backend: FriendBackend) -> list[_KeyFile]:
+    """Return the newest versions of the key file, newest first."""
+    key_files = []
+    for version in (await backend.history(KEY_FILE, LATEST_US))[:_KEY_FILES_MAX]:
+        if version.size:
+            content = await backend.read_selected(KEY_FILE, version.id, 0, KEY_FILE_BYTES_MAX)
+            key_files.append(_KeyFile(version.time_us, content or b""))
+    return key_files
+
+
+class _Fit(IntEnum):
+    """How close a version of the root comes to what the owner asks for, from worst to best."""
+
+    ABSENT = 0
+    UNUSABLE = 1
+    """It is damaged, or is not encrypted and so could be anybody's."""
+    LOCKED = 2
+    """The passphrase does not open it."""
+    EMPTY = 3
+    """It has no generation."""
+    TOO_RECENT = 4
+    """All its generations were made after the wanted time."""
+    SUITABLE = 5
+
+
+def _fit_of(root: Root, at_ms: int | None) -> _Fit:
+    """Return the fit of a root that the passphrase has opened."""
+    if not root.generations:
+        return _Fit.EMPTY
+    oldest_ms = min(each.summary.made_ms for each in root.generations)
+    if at_ms is not None and oldest_ms > at_ms:
+        return _Fit.TOO_RECENT
+    return _Fit.SUITABLE
+
+
+class _Candidate(NamedTuple):
+    """A version of the root, with the files that a restore of it would read."""
+
+    fit: _Fit
+    root: bytes
+    key_file: bytes | None = None
+
+
+class _RootOpener:
+    """Opens versions of the root with one passphrase. This blocks, since keys derive slowly."""
+
+    def __init__(self, passphrase: str, key_files: Sequence[_KeyFile]) -> None:
+        self._passphrase = passphrase
+        self._key_files = key_files
+        self._unwrapped: dict[WrappedKey, Keys | None] = {}
+
+    def examine(self, data: bytes, time_us: int, until_us: int, at_ms: int | None) -> _Candidate:
+        """Try to open the root that the host had from `time_us` to `until_us`."""
+        sealed = parse_root(data)
+        if sealed is None or sealed.wrapped is None:
+            return _Candidate(_Fit.UNUSABLE, data)
+        keys = self._unwrap(sealed.wrapped)
+        root = None if keys is None else open_root(sealed, keys)
+        if root is not None:
+            return _Candidate(_fit_of(root, at_ms), data, self._key_file_before(until_us))
+
+        # If the passphrase was set later, a later key file has the master key under it. Both files
+        # are then encoded anew, so that the restore can open them with this passphrase.
+        for keys in self._keys_after(time_us):
+            root = open_root(sealed, keys)
+            if root is not None:
+                token = SystemEntropy().token
+                return _Candidate(
+                    _fit_of(root, at_ms),
+                    root=encode_root(root, keys, token),
+                    key_file=encode_key_file(root, keys, token),
+                )
+        return _Candidate(_Fit.LOCKED, data)
+
+    def _unwrap(self, wrapped: WrappedKey) -> Keys | None:
+        if wrapped not in self._unwrapped:
+            self._unwrapped[wrapped] = Keys.unwrap(wrapped, self._passphrase)
+        return self._unwrapped[wrapped]
+
+    def _key_file_before(self, time_us: int) -> bytes | None:
+        return next((each.content for each in self._key_files if each.time_us < time_us), None)
+
+    def _keys_after(self, time_us: int) -> Iterator[Keys]:
+        """Yield the keys of each later key file that the passphrase opens."""
+        for key_file in self._key_files:
+            if key_file.time_us <= time_us:
+                continue
+            sealed = parse_root(key_file.content)
+            if sealed is None or sealed.wrapped is None:
+                continue
+            if (keys := self._unwrap(sealed.wrapped)) is not None:
+                yield keys
+
+
+def _ends_search(fit: _Fit, passphrase: str) -> bool:
+    """Return whether a state is the answer. A locked one makes the caller ask for a passphrase."""
+    return fit is _Fit.SUITABLE or (fit is _Fit.LOCKED and not passphrase)
+
+
+def _explains_failure_better(fit: _Fit, best: _Fit, *, is_newer_locked: bool) -> bool:
+    """Return whether an unsuitable state gives a more helpful error than the best newer one."""
+    if fit is _Fit.EMPTY and is_newer_locked:
+        return False  # An old passphrase must be reported as such, and not by what its states lack.
+    return fit > best
+
+
+async def _read_root(backend: FriendBackend, name: str, version: Version) -> bytes | None:
+    if not version.size:  # The file was removed or emptied.
+        return None
+    return await backend.read_selected(name, version.id, 0, ROOT_BYTES_MAX)
 
 
 async def choose_state(
@@ -172,49 +279,41 @@ async def choose_state(
 
     Failing that, return the state with which the restore reports the most helpful error. A
     passphrase also opens the states from before it was set, because the master key is the same.
+    Unless `before_us` is 0, the roots that the host has received since then are ignored.
     """
-
-    @cache
-    def keys_of(wrapped: WrappedKey) -> Keys | None:
-        return Keys.unwrap(wrapped, passphrase)
-
-    def opened(data: bytes, time_us: int) -> tuple[int, Root | None, bytes, bytes | None]:
-        """Also return the root and the key file as the passphrase opens them."""
-        sealed = parse_root(data)
-        if sealed is None or sealed.wrapped is None:
-            return _UNUSABLE, None, data, None
-        own = [content for at_us, content in key_files if at_us < until_us][:1]
-        if (keys := keys_of(sealed.wrapped)) and (root := open_root(sealed, keys)):
-            return _OPENED, root, data, next(iter(own), None)
-        for later in (parse_root(content) for at_us, content in key_files if at_us > time_us):
-            keys = keys_of(later.wrapped) if later and later.wrapped else None
-            if keys is not None and (root := open_root(sealed, keys)):
-                data, key_file = (
-                    f(root, keys, SystemEntropy().token) for f in (encode_root, encode_key_file)
-                )
-                return _OPENED, root, data, key_file
-        return _LOCKED, None, data, None
-
     key_files = await _key_files(backend)
-    newest_key_file = next((content for _, content in key_files), None)
-    best_rank, best, is_newest_usable = 0, State(None, key_file=newest_key_file), False
-    until_us, is_newer_locked = before_us or LATEST_US, False
+    opener = _RootOpener(passphrase, key_files)
+    fallback = State(root=None, key_file=key_files[0].content if key_files else None)
+    fallback_fit = _Fit.ABSENT
+    is_newest_usable = False
+    is_newer_locked = False
+    newer_us = before_us or LATEST_US
     for number, (name, version) in enumerate(await root_versions(backend, before_us)):
-        data = version.size and await backend.read_selected(name, version.id, 0, ROOT_BYTES_MAX)
-        if data:
-            rank, root, shown, key_file = await asyncio.to_thread(opened, data, version.time_us)
-            made = [each.summary.made_ms for each in root.generations] if root else []
-            is_newest_usable |= number == 0 and bool(made)
-            state = State(shown, version.time_us, until_us, number == 0, is_newest_usable, key_file)
-            is_early = made and (at_ms is None or min(made) <= at_ms)
-            if is_early or (rank == _LOCKED and not passphrase):
-                return state._replace(is_newer_locked=is_newer_locked)
-            # An old passphrase must be reported as such, and not by what its states lack.
-            if rank + bool(made) > best_rank and (made or not is_newer_locked):
-                best_rank, best = rank + bool(made), state._replace(is_newest=True)
-            is_newer_locked |= rank == _LOCKED
-        until_us = version.time_us
-    return best
+        until_us = newer_us  # A state lasts until the next version, even if that is a removal.
+        newer_us = version.time_us
+        data = await _read_root(backend, name, version)
+        if not data:
+            continue
+        candidate = await asyncio.to_thread(opener.examine, data, version.time_us, until_us, at_ms)
+        is_newest = number == 0
+        if is_newest:
+            is_newest_usable = candidate.fit in (_Fit.TOO_RECENT, _Fit.SUITABLE)
+        state = State(
+            root=candidate.root,
+            time_us=version.time_us,
+            until_us=until_us,
+            is_newest_usable=is_newest_usable,
+            key_file=candidate.key_file,
+        )
+        if _ends_search(candidate.fit, passphrase):
+            # Only a state that is chosen tells the owner that newer ones were skipped.
+            return state._replace(is_newest=is_newest, is_newer_locked=is_newer_locked)
+        if _explains_failure_better(candidate.fit, fallback_fit, is_newer_locked=is_newer_locked):
+            fallback = state
+            fallback_fit = candidate.fit
+        if candidate.fit is _Fit.LOCKED:
+            is_newer_locked = True
+    return fallback
 
 
 class EarlierBackend:
