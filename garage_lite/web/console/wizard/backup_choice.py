@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from html import escape
-from typing import Final
+from typing import Final, NamedTuple
 
 from aiohttp import web
 
@@ -43,55 +43,153 @@ _SHOWN: Final = 8
 """Older states are in a closed section."""
 
 
+class _InvalidForm(Exception):
+    """The owner has to correct a field. `text_key` names the message."""
+
+    def __init__(self, text_key: str) -> None:
+        self.text_key = text_key
+
+
+class _Offsite(NamedTuple):
+    """The backup on an S3 server or at a friend's box."""
+
+    address: str
+    access: BackupAccess
+    is_listed: bool = False
+    """Whether the owner has picked it from the list of a friend's states."""
+
+
+class _ListOfStates(NamedTuple):
+    """The owner first wants to see which states a friend's box has kept."""
+
+    recovery_code: str
+
+
+class _InFolder(NamedTuple):
+    """The backups that a search of a folder finds."""
+
+    path: str
+
+
+class _OnDisk(NamedTuple):
+    """One of the backups that the page has found on the attached disks."""
+
+    form_value: str
+
+
+def _read_choice(
+    fields: Mapping[str, str], now_us: int
+) -> _Offsite | _ListOfStates | _InFolder | _OnDisk:
+    """Return what the form asks for. Raises _InvalidForm."""
+    value = fields.get("backup", OTHER)
+    if value == SERVER:
+        return _server_choice(fields)
+    if value == FRIEND:
+        return _friend_choice(fields, now_us)
+    if value == OTHER:
+        return _folder_choice(fields)
+    if value.startswith(":/") and value.isprintable():  # The `_value` of a backup without a volume.
+        return _InFolder(value.removeprefix(":"))
+    return _OnDisk(value)
+
+
+def _server_choice(fields: Mapping[str, str]) -> _Offsite:
+    address = plain(unquote(fields.get("address", "")))
+    key_id = plain(unquote(fields.get("key", "")))
+    secret = trim(fields.get("secret", ""))
+    if not key_id or not secret:
+        raise _InvalidForm("restore.no_key")
+    if not re.match(r"(?i)https?://", address):
+        raise _InvalidForm("restore.no_address")
+    region = plain(fields.get("region", "")) or None
+    return _Offsite(address, BackupAccess(credentials=(key_id, secret), region=region))
+
+
+def _friend_choice(fields: Mapping[str, str], now_us: int) -> _Offsite | _ListOfStates:
+    """Return the state that the owner has picked from the list, or has named by a time.
+
+    With neither, return the list if the owner asks for it, and otherwise the newest state.
+    """
+    code = fields.get("code", "")
+    before_us = _time_us(fields.get("before_utc") or fields.get("before", ""))
+    if before_us is None or before_us > now_us:
+        raise _InvalidForm("friends.before_wrong")
+    if re.fullmatch("[0-9]{1,18}", fields.get("state", "")):
+        # This time is on the friend's clock, so it may be later than `now_us`.
+        access = BackupAccess(recovery_code=code, before_us=int(fields["state"]))
+        return _Offsite(FRIEND_PREFIX, access, is_listed=True)
+    if "earlier" in fields and not before_us:
+        return _ListOfStates(code)
+    return _Offsite(FRIEND_PREFIX, BackupAccess(recovery_code=code, before_us=before_us))
+
+
+def _folder_choice(fields: Mapping[str, str]) -> _InFolder:
+    folder = unquote(fields.get("folder", ""))
+    if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":
+        raise _InvalidForm("storage.no_path")
+    return _InFolder(folder.rstrip("/") or "/")
+
+
 @step("storage")
 async def choose(ctx: RequestContext) -> web.StreamResponse:
+    """Open the backup that the form names, or show the form again with what is wrong."""
     fields = await ctx.form()
-    choice, folder = fields.get("backup", OTHER), unquote(fields.get("folder", ""))
-    access, is_listed = BackupAccess(), False
     try:
-        if choice == SERVER:
-            address = plain(unquote(fields.get("address", "")))
-            key = plain(unquote(fields.get("key", ""))), trim(fields.get("secret", ""))
-            if not all(key) or not re.match(r"(?i)https?://", address):
-                wrong = ctx.t("restore.no_key" if not all(key) else "restore.no_address")
-                return await _page(ctx, wrong, fields)
-            access = BackupAccess(credentials=key, region=plain(fields.get("region", "")) or None)
-            found = [FoundBackup(address)]
-        elif choice == FRIEND:
-            before_us = _time_us(fields.get("before_utc") or fields.get("before", ""))
-            if before_us is None or before_us > ctx.console.clock.now_us():
-                return await _page(ctx, ctx.t("friends.before_wrong"), fields)
-            if re.fullmatch("[0-9]{1,18}", fields.get("state", "")):  # It is on the host's clock.
-                before_us, is_listed = int(fields["state"]), True
-            elif "earlier" in fields and not before_us:
-                return await _list_states(ctx, fields.get("code", ""))
-            access = BackupAccess(recovery_code=fields.get("code", ""), before_us=before_us)
-            found = [FoundBackup(FRIEND_PREFIX)]
-        elif choice == OTHER:
-            if not folder.startswith("/") or not folder.isprintable() or "/../" in f"{folder}/":
-                return await _page(ctx, ctx.t("storage.no_path"), fields)
-            found = await ctx.machine.restorer.find_in(folder.rstrip("/") or "/")
-        elif choice.startswith(":/") and choice.isprintable():
-            found = await ctx.machine.restorer.find_in(choice[1:])
-        else:
-            found = [each for each in await ctx.machine.restorer.find() if _value(each) == choice]
-        if not found:
-            raise Refused("changed")
-        if found[0].is_locked and found[0].volume and ctx.console.privileged is not None:
-            await ctx.console.privileged.call("attach_volume", volume=found[0].volume)
-            return see_other(PATH)
-        if len(found) > 1:
-            return await _page(ctx, found=found)
-        if not found[0].problem:
-            found = await ctx.machine.restorer.generations(found[0], access)
+        choice = _read_choice(fields, ctx.console.clock.now_us())
+    except _InvalidForm as invalid:
+        return await _page(ctx, ctx.t(invalid.text_key), fields)
+    if isinstance(choice, _ListOfStates):
+        return await _list_states(ctx, choice.recovery_code)
+    if isinstance(choice, _Offsite):
+        backup = FoundBackup(choice.address)
+        return await _open(ctx, fields, backup, choice.access, is_listed=choice.is_listed)
+
+    try:
+        backups = await _search(ctx, choice)
+        backup = backups[0]
+        if backup.is_locked and backup.volume and ctx.console.privileged is not None:
+            await ctx.console.privileged.call("attach_volume", volume=backup.volume)
+            return see_other(PATH)  # The page searches the attached disk again.
     except Refused as refused:
         return await _page(ctx, disk_error_text(ctx, refused), fields)
-    if not found[0].problem:
-        return await proceed(ctx, found, access, is_listed)
-    wrong = problem_text(ctx, found[0].problem)
+    if len(backups) > 1:
+        return await _page(ctx, found=backups)
+    if backup.problem:
+        return await _page(ctx, problem_text(ctx, backup.problem), fields)
+    return await _open(ctx, fields, backup, BackupAccess(), is_listed=False)
+
+
+async def _search(ctx: RequestContext, choice: _InFolder | _OnDisk) -> list[FoundBackup]:
+    """Return the backups on this machine that match the choice. Raises Refused if none does."""
+    restorer = ctx.machine.restorer
+    if isinstance(choice, _InFolder):
+        backups = await restorer.find_in(choice.path)
+    else:
+        backups = [each for each in await restorer.find() if _value(each) == choice.form_value]
+    if not backups:
+        raise Refused("changed")
+    return backups
+
+
+async def _open(
+    ctx: RequestContext,
+    fields: Mapping[str, str],
+    backup: FoundBackup,
+    access: BackupAccess,
+    *,
+    is_listed: bool,
+) -> web.StreamResponse:
+    """Read a backup's generations and go on, or show its problem on the page that offered it."""
+    try:
+        generations = await ctx.machine.restorer.generations(backup, access)
+    except Refused as refused:
+        return await _page(ctx, disk_error_text(ctx, refused), fields)
+    problem = generations[0].problem
+    if not problem:
+        return await proceed(ctx, generations, access, is_listed)
     if is_listed:
-        return await _list_states(ctx, fields.get("code", ""), wrong)
-    return await _page(ctx, wrong, fields)
+        return await _list_states(ctx, fields.get("code", ""), problem_text(ctx, problem))
+    return await _page(ctx, problem_text(ctx, problem), fields)
 
 
 @step("storage")
