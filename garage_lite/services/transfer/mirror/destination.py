@@ -4,6 +4,11 @@ An object is uploaded with its original part sizes, so its ETag is normally the 
 and the listings show what differs. Where the ETags cannot agree, for example because the server
 encrypts, the copy carries this cluster's ETag in SOURCE_ETAG, and a HEAD request compares that.
 Every upload has a Content-MD5, so the server rejects damaged content.
+
+The owner has set the mirror up to follow this bucket, so a copy that differs is replaced. There are
+two exceptions. While this node may have outdated objects, such as after a restore, a copy that may
+be newer than its object stays. And a key such as `/a` does not overwrite the copy of `a` on a
+server that gives both one name. `review.py` decides which copies are deleted.
 """
 
 from __future__ import annotations
@@ -21,9 +26,10 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
 from itertools import accumulate, pairwise
-from typing import Final, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeVar
 from urllib.parse import quote, urlencode
 
 from garage_lite.core.errors import IncompleteBody
@@ -113,8 +119,53 @@ def _is_too_large(cause: BaseException | None) -> bool:
     )
 
 
-async def _has(source: TransferSource, key: str, transfer: KeyTransfer) -> bool:
-    return bool(await transfer.retry(partial(source.lookup, key)))
+def _has_content(entry: Entry, head: Head) -> bool:
+    etags = (head.etag, head.headers.get(SOURCE_ETAG))
+    return head.size == entry.size and entry.etag in etags
+
+
+class _Comparison(NamedTuple):
+    """How the server's copy relates to an object. All fields are false if it has no copy."""
+
+    has_content: bool
+    is_identical: bool
+    """Whether it has the object's content and headers. The tags are compared later."""
+    may_be_newer: bool
+    modified_ms: int
+    """When the copy was written, or 0 if that is unknown."""
+
+
+def _compare_copy(
+    entry: Entry, headers: Mapping[str, str], listed: History, head: Head | None
+) -> _Comparison:
+    """Compare an object with what the server's listing and a HEAD request say of its copy."""
+    has_content = is_identical = False
+    if head is not None and _has_content(entry, head):
+        has_content = True
+        is_identical = _comparable(head.headers) == _comparable(headers)
+    modified_ms = 0
+    if listed:
+        modified_ms = listed[0].mtime_ms
+    elif head is not None:
+        modified_ms = head.modified_ms or 0
+    # A server may report whole seconds, so a copy of the same second may be the newer one.
+    may_be_newer = modified_ms != 0 and modified_ms // 1000 >= entry.mtime_ms // 1000
+    return _Comparison(has_content, is_identical, may_be_newer, modified_ms)
+
+
+class _Action(Enum):
+    KEEP = auto()
+    REPORT_CONFLICT = auto()
+    SYNC_TAGS = auto()
+    UPLOAD = auto()
+
+
+def _choose_action(comparison: _Comparison, *, is_protected: bool) -> _Action:
+    """Decide what happens to a copy. A protected one may be newer than what this node has."""
+    if is_protected:
+        # Even if the content is the same, the copy's headers and tags may be newer.
+        return _Action.KEEP if comparison.has_content else _Action.REPORT_CONFLICT
+    return _Action.SYNC_TAGS if comparison.is_identical else _Action.UPLOAD
 
 
 class _OtherEtag(Exception):
@@ -133,6 +184,15 @@ class _Copy:
     tags: list[tuple[str, str]]
     tags_in_upload: bool
     """False until the server is known to store tags. They are then added after the upload."""
+
+
+async def _refuse_shared_name(copy: _Copy) -> None:
+    """Raise ObjectConflict if the name that the server gives this key is another key's here."""
+    path = as_path(copy.entry.key)
+    if path in ("", copy.entry.key):
+        return
+    if await copy.transfer.retry(partial(copy.source.lookup, path)):
+        raise ObjectConflict(SAME_NAME)
 
 
 class RestoreCheck(Protocol):
@@ -228,7 +288,7 @@ class RemoteDestination:
         """Return the size of what the server has for a key, and whether it has this content."""
         async with self._translated():
             head = await self._head(self._prefix + entry.key, entry.size)
-        return (None, False) if head is None else (head.size or 0, self._has_content(entry, head))
+        return (None, False) if head is None else (head.size or 0, _has_content(entry, head))
 
     def note_extra(self, key: str) -> None:
         self.needs_review = True
@@ -245,36 +305,53 @@ class RemoteDestination:
     async def store(
         self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
+        """Bring the copy of a key up to date. `found` is the key's entry in the server's listing.
+
+        Return the bytes that were uploaded, which are 0 if only tags changed, or None if nothing
+        changed. Raises ObjectConflict if the copy differs and must stay.
+        """
         copy = await transfer.retry(partial(self._prepare, source, wanted[0], transfer))
-        size = copy.entry.size
-        self.needs_review |= not found
+        if not found:
+            self.needs_review = True
         head = await self._existing(copy, found)
-        has_content = head is not None and self._has_content(copy.entry, head)
-        if has_content and copy.entry.mtime_ms < self._record.compared_ms:
-            return None
-        there_ms = found[0].mtime_ms if found else head and head.modified_ms
-        is_newer = bool(there_ms and there_ms // 1000 >= copy.entry.mtime_ms // 1000)
-        is_same = False
-        if head is not None and has_content:
-            is_same = _comparable(head.headers) == _comparable(copy.headers)
-        if there_ms and is_newer and not is_same:
-            await self.restore.before_change(self._record.settings, there_ms, copy.entry.mtime_ms)
-        if is_newer and (doubt := await self.doubt()):
-            if has_content:  # Its headers and tags may be newer too.
+        comparison = _compare_copy(copy.entry, copy.headers, found, head)
+        if comparison.has_content and copy.entry.mtime_ms < self._record.compared_ms:
+            return None  # An earlier run has compared the headers and tags.
+
+        doubt = await self._reason_to_protect(copy, comparison)
+        match _choose_action(comparison, is_protected=bool(doubt)):
+            case _Action.KEEP:
                 return None
-            raise ObjectConflict(f"Its copy is newer, and was not replaced. {doubt}")
-        if is_same:
-            return 0 if await self._retry(transfer, partial(self._sync_tags, copy)) else None
-        if head is not None and not has_content and not found:
-            path = as_path(copy.entry.key)
-            if path not in ("", copy.entry.key) and await _has(source, path, transfer):
-                raise ObjectConflict(SAME_NAME)
+            case _Action.REPORT_CONFLICT:
+                raise ObjectConflict(f"Its copy is newer, and was not replaced. {doubt}")
+            case _Action.SYNC_TAGS:
+                tags_differed = await self._retry(transfer, partial(self._sync_tags, copy))
+                return 0 if tags_differed else None
+            case _Action.UPLOAD:
+                is_listed_under_other_name = head is not None and not found
+                if is_listed_under_other_name and not comparison.has_content:
+                    await _refuse_shared_name(copy)
+                await self._upload(copy)
+                return copy.entry.size
+
+    async def _reason_to_protect(self, copy: _Copy, comparison: _Comparison) -> str | None:
+        """If the copy may be newer, return why this node's objects may be outdated, if they may."""
+        if not comparison.may_be_newer:
+            return None
+        if not comparison.is_identical:  # This check can itself put the node in doubt.
+            await self.restore.before_change(
+                self._record.settings, comparison.modified_ms, copy.entry.mtime_ms
+            )
+        return await self.doubt()
+
+    async def _upload(self, copy: _Copy) -> None:
+        """Write an object to the server, with its tags."""
         self.needs_review = True
-        await self._send(copy, await transfer.retry(partial(source.part_sizes, copy.entry)))
+        sizes = await copy.transfer.retry(partial(copy.source.part_sizes, copy.entry))
+        await self._send(copy, sizes)
         if copy.tags and not copy.tags_in_upload:
-            await self._retry(transfer, partial(self._sync_tags, copy))
+            await self._retry(copy.transfer, partial(self._sync_tags, copy))
         self._denials = 0
-        return size
 
     async def _send(self, copy: _Copy, sizes: Sequence[int] | None) -> None:
         """Upload an object, and again in another form if the server turns out to need that."""
@@ -325,11 +402,6 @@ class RemoteDestination:
             headers.pop(name, None)
         key = self._prefix + entry.key
         return _Copy(source, entry, transfer, key, headers, tags, bool(self._has_tags))
-
-    @staticmethod
-    def _has_content(entry: Entry, head: Head) -> bool:
-        etags = (head.etag, head.headers.get(SOURCE_ETAG))
-        return head.size == entry.size and entry.etag in etags
 
     async def _sync_tags(self, copy: _Copy) -> bool:
         """Make the tags equal if the server has tags. Return whether they differed."""
@@ -418,6 +490,6 @@ class RemoteDestination:
         except errors.Missing:
             # An earlier attempt may have succeeded although its response was lost.
             head = await self._head(copy.key, copy.entry.size)
-            if head is None or not self._has_content(copy.entry, head):
+            if head is None or not _has_content(copy.entry, head):
                 raise
             return head.etag

@@ -59,6 +59,25 @@ def convert(source: SourceSettings, notes: Notes) -> dict[Item, Any]:
 
     A setting that is unknown or unusable is missing from the result. The policy stays as bytes.
     """
+    values = _read_documents(source, notes)
+    if _takes_open_cors(source, values):
+        values[CORS] = source.open_cors
+    if source.ignores_leading_slash is not None:
+        values[IGNORE_LEADING_SLASH] = source.ignores_leading_slash or None
+    may_have_acls = "acl" in source.bodies and not (source.is_minio or source.is_garage)
+    if may_have_acls and values.get(OWNERSHIP) is None:  # Otherwise `_ownership` has decided.
+        notes.skip(*_OBJECT_ACLS)
+    if OBJECT_LOCK in values:
+        # An empty document means that Object Lock is on, without a default retention.
+        lock = values.pop(OBJECT_LOCK)
+        values[LOCK_SWITCH] = None if lock is None else True
+        values[RETENTION] = lock or None
+    _report_refusals(source.refused, notes)
+    return values
+
+
+def _read_documents(source: SourceSettings, notes: Notes) -> dict[Item, Any]:
+    """Return the settings whose documents are valid, and report the invalid ones."""
     values: dict[Item, Any] = {}
     for subresource in SUBRESOURCES:
         if subresource in source.refused:
@@ -71,20 +90,26 @@ def convert(source: SourceSettings, notes: Notes) -> dict[Item, Any]:
             notes.skip(_title(subresource), "The source's answer is not the expected XML")
         except (S3Error, GarageLiteError) as error:
             notes.skip(_title(subresource), error.message)
-    if source.open_cors and values.get(CORS) is None and (CORS in values or source.is_minio):
-        values[CORS] = source.open_cors
-    if source.ignores_leading_slash is not None:
-        values[IGNORE_LEADING_SLASH] = source.ignores_leading_slash or None
-    may_have_acls = "acl" in source.bodies and not (source.is_minio or source.is_garage)
-    if may_have_acls and values.get(OWNERSHIP) is None:
-        notes.skip(*_OBJECT_ACLS)
-    if OBJECT_LOCK in values:
-        lock = values.pop(OBJECT_LOCK)
-        values[LOCK_SWITCH], values[RETENTION] = None if lock is None else True, lock or None
-    for reason in dict.fromkeys(source.refused.values()):
-        names = [_title(each) for each, why in source.refused.items() if why == reason]
-        notes.add(Kind.SKIPPED, f"Could not be read: {', '.join(names)}. {reason}")
     return values
+
+
+def _takes_open_cors(source: SourceSettings, values: Mapping[Item, Any]) -> bool:
+    """Return whether the server allows every origin, and the bucket has no rules of its own.
+
+    If its rules could not be read, only a bucket of MinIO is taken to have none.
+    """
+    if not source.open_cors:
+        return False
+    if CORS in values:
+        return values[CORS] is None
+    return source.is_minio
+
+
+def _report_refusals(refused: Mapping[str, str], notes: Notes) -> None:
+    """Report the settings that could not be read, in one line for each reason."""
+    for reason in dict.fromkeys(refused.values()):
+        names = [_title(each) for each, why in refused.items() if why == reason]
+        notes.add(Kind.SKIPPED, f"Could not be read: {', '.join(names)}. {reason}")
 
 
 def _title(subresource: str) -> str:
