@@ -229,38 +229,66 @@ def conditions(
 def _local_conditions(
     observed: Observations, open_keys: Collection[str]
 ) -> Iterator[HealthCondition]:
+    """Yield the conditions of this node's own disks, clock, power supply and blocks."""
     if observed.metadata_failed is not None:
         yield observed.own(METADATA_FAILED, reason=observed.metadata_failed)
     if observed.metadata_damaged is not None:
         yield observed.own(METADATA_DAMAGED, reason=observed.metadata_damaged)
     for disk in observed.disks:
         yield from _disk_conditions(observed, disk, open_keys)
-    freeing = {"freeingMinutes": observed.freeing_minutes} if observed.freeing_minutes else {}
-    if any(loss.kind in METADATA_KINDS for loss in observed.losses):
-        freeing["keepsBlocks"] = True
-    for lacking in (_inode_conditions, _space_conditions, _limit_conditions):
-        for condition in lacking(observed, open_keys):
-            yield replace(condition, detail=condition.detail | freeing)
-    if observed.clock_holds_writes or abs(observed.skew_seconds) > SKEW_SECONDS:
-        skew: dict[str, Any] = {"seconds": round(observed.skew_seconds)}
-        holds = {REFUSES_WRITES: True} if observed.clock_holds_writes else {}
-        if abs(observed.skew_seconds) <= SKEW_SECONDS:
-            skew[WENT_BACK] = True
-        yield observed.own(CLOCK_WRONG, **skew | holds)
+    yield from _shortage_conditions(observed, open_keys)
+    yield from _clock_conditions(observed)
     yield from _voltage_conditions(observed, open_keys)
     if observed.damaged_blocks:
         yield observed.own(BLOCKS_DAMAGED, count=observed.damaged_blocks)
-    holders = absent_holders.detail_of(observed.holders_off)
-    missing = observed.own(BLOCKS_MISSING, count=observed.missing_blocks, **holders)
-    # A node that is down may have the blocks, so report only that node while it is down.
-    all_up = all(seen.is_up or seen.is_removed for seen in observed.nodes)
-    repair, is_open = observed.repair, missing.key in open_keys
+    yield from _missing_block_conditions(observed, open_keys)
+
+
+def _shortage_conditions(
+    observed: Observations, open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
+    """Yield each lack of inodes or space, with what delays the return of deleted files' space."""
+    freeing: dict[str, Any] = {}
+    if observed.freeing_minutes:
+        freeing["freeingMinutes"] = observed.freeing_minutes
+    if any(loss.kind in METADATA_KINDS for loss in observed.losses):
+        freeing["keepsBlocks"] = True
+    for find in (_inode_conditions, _space_conditions, _limit_conditions):
+        for condition in find(observed, open_keys):
+            yield replace(condition, detail=condition.detail | freeing)
+
+
+def _clock_conditions(observed: Observations) -> Iterator[HealthCondition]:
+    """Yield a condition if this node's clock differs from the others', or holds writes back."""
+    is_skewed = abs(observed.skew_seconds) > SKEW_SECONDS
+    if not is_skewed and not observed.clock_holds_writes:
+        return
+    detail: dict[str, Any] = {"seconds": round(observed.skew_seconds)}
+    if not is_skewed:  # A clock that agrees with the others holds writes because it went back.
+        detail[WENT_BACK] = True
+    if observed.clock_holds_writes:
+        detail[REFUSES_WRITES] = True
+    yield observed.own(CLOCK_WRONG, **detail)
+
+
+def _missing_block_conditions(
+    observed: Observations, open_keys: Collection[str]
+) -> Iterator[HealthCondition]:
+    """Yield the progress of a repair from a backup, or else the number of missing blocks."""
+    repair = observed.repair
     if repair:
         obstacle = {"reason": shortened(repair.obstacle, 300)} if repair.obstacle else {}
-        done, total = repair.done, max(repair.total, repair.done)
-        yield observed.own(BLOCKS_MISSING, count=total - done, done=done, total=total, **obstacle)
-    elif observed.missing_blocks and (is_open or (all_up and not repair.is_pending)):
-        yield missing
+        total = max(repair.total, repair.done)
+        left = total - repair.done
+        yield observed.own(BLOCKS_MISSING, count=left, done=repair.done, total=total, **obstacle)
+    elif observed.missing_blocks:
+        holders = absent_holders.detail_of(observed.holders_off)
+        missing = observed.own(BLOCKS_MISSING, count=observed.missing_blocks, **holders)
+        # A node that is down may have the blocks, so report only that node while it is down.
+        all_up = all(seen.is_up or seen.is_removed for seen in observed.nodes)
+        may_be_found = repair.is_pending or not all_up
+        if missing.key in open_keys or not may_be_found:
+            yield missing
 
 
 # --- other nodes, and clocks

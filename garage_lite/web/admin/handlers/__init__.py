@@ -16,6 +16,7 @@ know how a request arrived.
     health            health, past events and current problems
     health_reports    each node's own report, and the cluster's state derived from them
     health_probes     collects the node's current state for core/health
+    redundancy        how many copies a replica set has, and whether it can be read and written
     event_log         stores events in the cluster settings
     event_messages    events as translated text
     mass_changes      the condition of many deleted or replaced files

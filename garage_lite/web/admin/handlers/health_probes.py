@@ -39,6 +39,13 @@ from garage_lite.web.admin.handlers.cluster import (
 )
 from garage_lite.web.admin.handlers.durability import links_of
 from garage_lite.web.admin.handlers.former_nodes import NONE_AWAITED, awaited_blocks, former_name
+from garage_lite.web.admin.handlers.redundancy import (
+    NodeStates,
+    can_read,
+    can_read_forwarded_blocks,
+    have_quorums,
+    live_copies,
+)
 from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 
 log = logging.getLogger(__name__)
@@ -284,62 +291,62 @@ def safety(
     `unsure` are the hex ids of the nodes that lack blocks or may lack rows, and `fetching` those
     that lack blocks. Those in `following` have a backlog of forwarded blocks.
     """
-    lookup, up = context.layout.lookup, quorum_nodes(context)
+    lookup = context.layout.lookup
     current = context.layout.history.current
     copies = min(current.copies, current.data_copies)
     if not lookup.ready or context.layout.is_removed:
         return Safety(copies, 0, writable=False, readable=False)
-    writers: list[NodeSet] = []
-    readers: list[NodeSet | None] = []
-    catalog_readers = lookup.catalog_read_sets()
+    write_sets: list[NodeSet] = []
+    read_sets: list[NodeSet | None] = []
     for partition in range(PARTITIONS):
         for data in (False, True):
-            writers += lookup.write_sets(partition, data=data)
-            readers.append(lookup.read_set(partition, data=data))
+            write_sets += lookup.write_sets(partition, data=data)
+            read_sets.append(lookup.read_set(partition, data=data))
 
-    def without(affected: Collection[str]) -> set[NodeId]:
-        return {node for node in up if node.hex() not in affected}
-
-    intact = without({problem.node for problem in problems if problem.loses_copies})
-    able = without({problem.node for problem in problems if problem.fails_writes})
-    # A node that distrusts its clock or its id refuses its own clients, whatever the quorum is.
-    runs_twice = context.mesh is not None and context.mesh.warnings.has_duplicate_id()
-    refuses_clients = runs_twice or any(
-        problem.kind is CLOCK_WRONG and problem.fails_writes for problem in problems
+    states = _node_states(context, problems, unsure, fetching, following)
+    least = min(
+        live_copies(each, states.intact, states.behind, states.receiving) for each in write_sets
     )
-    behind = {node for node in up if node.hex() in unsure or is_catching_up(context, node)}
-    receiving = {node for node in up if node.hex() in following}
-    least = [live_copies(each, intact, behind, receiving) for each in writers]
-    writable = not refuses_clients and all(
-        sum(node in able for node in replica_set.nodes) >= replica_set.needed
-        for replica_set in writers
+    has_write_quorums = have_quorums(write_sets, states.accepting_writes)
+    writable = not _refuses_writes(context, problems) and has_write_quorums
+    readable = (
+        not any(problem.fails_reads for problem in problems)
+        and all(can_read(each, states) for each in read_sets)
+        # Every request reads its key and its bucket, from a quorum of each active version.
+        and have_quorums(lookup.catalog_read_sets(), states.up)
+        and can_read_forwarded_blocks(write_sets, states)
     )
-    complete = intact & without(fetching)
-    # The blocks that every running replica lacks may be on a node that is down.
-    readable = not any(problem.fails_reads for problem in problems) and all(
-        replica_set is not None
-        and sum(node in up for node in replica_set.nodes) >= replica_set.needed
-        and not (intact if up >= set(replica_set.nodes) else complete).isdisjoint(replica_set.nodes)
-        for replica_set in readers
-    )
-    # Every request reads its key and its bucket, from a quorum of each active version.
-    readable &= all(len(up.intersection(one.nodes)) >= one.needed for one in catalog_readers)
-    readable &= (
-        all(live_copies(each, intact, set(), receiving) for each in writers) or not receiving
-    )
-    return Safety(copies, min(least), writable, readable)
+    return Safety(copies, least, writable, readable)
 
 
-def live_copies(
-    replicas: NodeSet, intact: set[NodeId], behind: set[NodeId], receiving: set[NodeId]
-) -> int:
-    """Return the fewest copies that any data of these replicas has on the `intact` nodes.
+def _node_states(
+    context: AdminContext,
+    problems: Sequence[HealthCondition],
+    unsure: Collection[str],
+    fetching: Collection[str],
+    following: Collection[str],
+) -> NodeStates:
+    """Sort the running nodes by what they can do. The arguments are those of `safety`."""
+    up = quorum_nodes(context)
 
-    Nodes that are `behind` may lack anything. Those that are `receiving` lack forwarded blocks, but
-    not the same ones, since a write quorum has each.
+    def running(hex_ids: Collection[str]) -> set[NodeId]:
+        return {node for node in up if node.hex() in hex_ids}
+
+    return NodeStates(
+        up=up,
+        intact=up - running({each.node for each in problems if each.loses_copies}),
+        accepting_writes=up - running({each.node for each in problems if each.fails_writes}),
+        behind=running(unsure) | {node for node in up if is_catching_up(context, node)},
+        fetching=running(fetching),
+        receiving=running(following),
+    )
+
+
+def _refuses_writes(context: AdminContext, problems: Sequence[HealthCondition]) -> bool:
+    """Return whether a node distrusts its id or its clock.
+
+    Such a node refuses its own clients, whatever the quorum is.
     """
-    nodes = intact.intersection(replicas.nodes)
-    lacking = min(len((nodes - behind) & receiving), len(replicas.nodes) - replicas.needed)
-    # If all replicas are catching up, each gets its missing data from another, so together they
-    # count as one copy.
-    return len(nodes - behind) - lacking if nodes - behind else min(len(nodes), 1)
+    if context.mesh is not None and context.mesh.warnings.has_duplicate_id():
+        return True
+    return any(problem.kind is CLOCK_WRONG and problem.fails_writes for problem in problems)

@@ -6,12 +6,13 @@ for a node that is down or runs a release without GetNodeHealth.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.disk.fs.mounts import storage_of
 from garage_lite.core.health import file_systems
+from garage_lite.core.health.backups import BackupSchedule
 from garage_lite.core.health.conditions import (
     BLOCKS_MISSING,
     DISK_FULL,
@@ -99,25 +100,37 @@ def _backups_beside_files(context: AdminContext) -> Iterator[file_systems.FileSy
 
     This uses the last measurements of the disks, and asks none of them.
     """
-    layout, backups = context.layout.history.current, context.services.find(BACKUP_SCHEDULES)
+    layout = context.layout.history.current
+    backups = context.services.find(BACKUP_SCHEDULES)
     if backups is None or min(layout.copies, layout.data_copies, len(layout.roles)) > 1:
         return
-    scheduled = backups.record.destinations
+    node_disks: set[str] = set()
+    backup_disks: dict[str, set[str]] = {}
+    for disk in context.disks:
+        if not disk.space.total or disk.state is DiskState.EMPTIED:
+            continue
+        physical_disks = storage_of(context.disks.files, disk.path, disk.space.device)
+        if disk.role is DiskRole.BACKUP:
+            backup_disks[disk.path] = physical_disks
+        else:
+            node_disks |= physical_disks
+    for addresses in _destinations_of_buckets(backups.record.destinations):
+        # A destination without a disk is off-site or unplugged, and so shares none.
+        disks_of_each = [backup_disks.get(address, set()) for address in addresses]
+        if addresses and node_disks.intersection(*disks_of_each):
+            yield file_systems.FileSystemWarning(addresses, "", Risk.ONLY_BACKUP)
+            return
+
+
+def _destinations_of_buckets(scheduled: Sequence[BackupSchedule]) -> Iterator[tuple[str, ...]]:
+    """Yield the addresses that back up an ordinary bucket, and then each bucket that is left out.
+
+    A destination without a good backup protects nothing yet. It counts only if all are like that.
+    """
     counted = [each for each in scheduled if each.good_ms] or scheduled
-    present = [d for d in context.disks if d.space.total and d.state is not DiskState.EMPTIED]
-    places = {
-        disk: storage_of(context.disks.files, disk.path, disk.space.device) for disk in present
-    }
-    folders = {d.path: places[d] for d in present if d.role is DiskRole.BACKUP}
-    own = [places[disk] for disk in present if disk.role is not DiskRole.BACKUP]
-    # None stands for the buckets that no destination leaves out.
-    for bucket in (None, *sorted({one for each in counted for one in each.left_out})):
-        paths = tuple(each.address for each in counted if bucket not in each.left_out)
-        if paths and all(path in folders for path in paths):  # Others are off-site or unplugged.
-            shared = set.intersection(*(folders[path] for path in paths))
-            if any(shared & each for each in own):
-                yield file_systems.FileSystemWarning(paths, "", Risk.ONLY_BACKUP)
-                return
+    yield tuple(each.address for each in counted)
+    for bucket in sorted({bucket for each in counted for bucket in each.left_out}):
+        yield tuple(each.address for each in counted if bucket not in each.left_out)
 
 
 def backlog_bytes(report: LocalGetNodeHealthResponse) -> int:
@@ -152,45 +165,98 @@ def _open_events(context: AdminContext) -> dict[str, HealthEvent]:
 
 async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterState:
     """Return the current problems and notices. Without `ask_peers`, no request is sent."""
-    opened, seen = _open_events(context), await observe(context)
-    found = conditions(seen, opened, to_show=True)
-    is_out = seen.is_banned or seen.me in seen.outdated_nodes
-    members = {seen.me} if is_out else {node.id for node in seen.nodes} - seen.other_group.keys()
+    open_events = _open_events(context)
+    seen = await observe(context)
+    observed = conditions(seen, open_events, to_show=True)
+    # A node that its cluster has excluded can speak only for itself.
+    is_excluded = seen.is_banned or seen.me in seen.outdated_nodes
+    if is_excluded:
+        members = {seen.me}
+    else:
+        members = {node.id for node in seen.nodes} - seen.other_group.keys()
+    answers = await _ask_nodes(context, members if ask_peers else (), seen, observed)
+
+    # Of several sources for one condition, the first counts: this node, a report, the event log.
+    ongoing = {condition.key: condition for condition in observed}
+    for node, report in answers.reports.items():
+        for condition in _reported_conditions(node, report):
+            ongoing.setdefault(condition.key, condition)
+    unreported = members - answers.reports.keys()
+    for key, event in open_events.items():
+        if _stands_in_for_report(event.about, unreported):
+            ongoing.setdefault(key, _as_of_now(context, event.about))
+
+    problems = _dated_problems(ongoing, seen, open_events, context.clock.now_ms())
+    pending = [] if is_excluded else _notices(context, seen, members, answers, ongoing)
+    return ClusterState(problems, pending, answers.reports, answers.silent)
+
+
+class _Answers(NamedTuple):
+    """The fields of `ClusterState` with the same names."""
+
+    reports: dict[str, LocalGetNodeHealthResponse]
+    silent: set[str]
+
+
+async def _ask_nodes(
+    context: AdminContext,
+    peers: Collection[str],
+    seen: Observations,
+    observed: list[HealthCondition],
+) -> _Answers:
+    """Collect the reports of those peers that are up. This node's is made from what it has seen."""
 
     async def own_report() -> LocalGetNodeHealthResponse:
-        return _report(context, seen, found)
+        return _report(context, seen, observed)
 
-    asked = [node for node in context.up if node.hex() in members and ask_peers]
+    asked = [node for node in context.up if node.hex() in peers]
     targets = sorted({context.facts.node, *asked})
     responses = await on_nodes(context, ops.GetNodeHealth, targets, own_report, {}, REPORT_SECONDS)
     reports = {node: each for node, each in responses["success"].items() if _is_object(each)}
+    # A release without the operation has answered, so it is not silent.
     silent = {node for node, error in responses["error"].items() if "NoSuchEndpoint" not in error}
+    return _Answers(reports, silent)
 
-    present = {condition.key: condition for condition in found}
-    for node, report in reports.items():
-        for condition in _reported_conditions(node, report):
-            present.setdefault(condition.key, condition)
-    for key, event in opened.items():
-        about, kind = event.about, event.about.kind
-        if about.node in members - reports.keys() and not (kind.is_outage or kind.is_shared):
-            present.setdefault(key, _as_of_now(context, about))
-    now_ms = context.clock.now_ms()
-    problems = [
-        (seen.with_long_absence(condition, now_ms - since_ms), since_ms)
-        for key, condition in sorted(present.items())
-        if not condition.kind.is_momentary
-        for since_ms in [_since_ms(seen.with_start(condition, now_ms), opened.get(key), now_ms)]
-    ]
+
+def _stands_in_for_report(logged: HealthCondition, unreported: Collection[str]) -> bool:
+    """Return whether an open event is the only source for a condition.
+
+    This node sees outages and the conditions of the whole cluster for itself.
+    """
+    return logged.node in unreported and not (logged.kind.is_outage or logged.kind.is_shared)
+
+
+def _dated_problems(
+    ongoing: Mapping[str, HealthCondition],
+    seen: Observations,
+    open_events: Mapping[str, HealthEvent],
+    now_ms: int,
+) -> list[tuple[HealthCondition, int]]:
+    """Return the lasting conditions in the order of their keys, each with the time of its start."""
+    problems = []
+    for key, condition in sorted(ongoing.items()):
+        if not condition.kind.is_momentary:
+            since_ms = _since_ms(seen.with_start(condition, now_ms), open_events.get(key), now_ms)
+            problems.append((seen.with_long_absence(condition, now_ms - since_ms), since_ms))
+    return problems
+
+
+def _notices(
+    context: AdminContext,
+    seen: Observations,
+    members: Collection[str],
+    answers: _Answers,
+    ongoing: Mapping[str, HealthCondition],
+) -> list[Notice]:
+    """Return the notices about the members, and about former ones that still hold blocks."""
     cut_off = {node.id for node in seen.nodes if node.is_cut_off}
-    progress = [
-        _progress(context, node, reports.get(node.hex()), present, node.hex() in silent, cut_off)
-        for node in context.known
-        if node.hex() in members or still_holds_blocks(context, node)
-        if node.hex() not in seen.outdated_nodes
-    ]
+    progress = []
+    for node in context.known:
+        takes_part = node.hex() in members or still_holds_blocks(context, node)
+        if takes_part and node.hex() not in seen.outdated_nodes:
+            progress.append(_progress(context, node, answers, ongoing, cut_off))
     is_changing = len(context.layout.history.active) > 1
-    pending = notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
-    return ClusterState(problems, [] if is_out else pending, reports, silent)
+    return notices(progress, has_layout=context.layout.ready, is_changing=is_changing)
 
 
 def _is_object(response: object) -> bool:
@@ -227,35 +293,54 @@ def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[
 def _progress(
     context: AdminContext,
     node: NodeId,
-    report: LocalGetNodeHealthResponse | None,
-    present: Mapping[str, HealthCondition],
-    is_silent: bool,
+    answers: _Answers,
+    ongoing: Mapping[str, HealthCondition],
     cut_off: Collection[str],
 ) -> NodeProgress:
+    """Collect the facts about one node from which `notices` chooses what to say."""
+    report = answers.reports.get(node.hex())
+
+    def reports(field: str) -> bool:
+        return report is not None and bool(report.get(field))
+
     history = context.layout.history
-    stores = node in history.current.storage_nodes
-    stored = [node in version.storage_nodes for version in history.active if version.ready]
-    has_given_up = HealthCondition(BLOCKS_MISSING, node.hex()).key in present
-    is_fetching = bool(report and report.get("fetching")) and not has_given_up
-    own = [each for each in present.values() if each.node == node.hex()]
-    of_storage = [e for e in own if e.kind.is_about_disk or e.kind in (DISK_FULL, LIMIT_REACHED)]
+    stores_now = node in history.current.storage_nodes
+    stores_by_version = [node in each.storage_nodes for each in history.active if each.ready]
+    # Once its missing blocks are a problem, the node no longer counts as fetching them.
+    has_given_up = HealthCondition(BLOCKS_MISSING, node.hex()).key in ongoing
+    is_fetching = reports("fetching") and not has_given_up
+    problems = [each for each in ongoing.values() if each.node == node.hex()]
     return NodeProgress(
         display_name(context, node) or node.hex()[:16],
         is_up=node in context.up,
         is_cut_off=node.hex() in cut_off,
         is_removed=node not in history.current.roles,
-        is_joining=stores and not all(stored),
-        is_retiring=not stores and (any(stored) or still_holds_blocks(context, node)),
+        is_joining=stores_now and not all(stores_by_version),
+        is_retiring=not stores_now
+        and (any(stores_by_version) or still_holds_blocks(context, node)),
         is_recovering=node not in quorum_nodes(context),
         is_copying=is_fetching or is_catching_up(context, node),
         backlog_bytes=backlog_bytes(report) if report else 0,
-        is_checking=bool(report and (report.get("checking") or report.get("comparing"))),
+        is_checking=reports("checking") or reports("comparing"),
         is_stalled=node == context.facts.node and context.membership.state is Membership.STALLED,
-        is_silent=is_silent,
-        has_alarm=bool(report and report.get("alarms")),
-        has_stopped_compacting=bool(report and report.get("compactionError")),
-        is_emptying_disk=bool(report and report.get("emptying")),
-        refuses_blocks=any(each.fails_writes for each in of_storage),
-        refuses_rows=stores and any(each.is_full or each.is_metadata_fault for each in own),
-        lacks_disk=any(each.kind.is_about_disk and each.loses_copies for each in own),
+        is_silent=node.hex() in answers.silent,
+        has_alarm=reports("alarms"),
+        has_stopped_compacting=reports("compactionError"),
+        is_emptying_disk=reports("emptying"),
+        refuses_blocks=any(map(_refuses_blocks, problems)),
+        refuses_rows=stores_now and any(map(_refuses_rows, problems)),
+        lacks_disk=any(map(_lacks_disk, problems)),
     )
+
+
+def _refuses_blocks(problem: HealthCondition) -> bool:
+    is_about_storage = problem.kind.is_about_disk or problem.kind in (DISK_FULL, LIMIT_REACHED)
+    return is_about_storage and problem.fails_writes
+
+
+def _refuses_rows(problem: HealthCondition) -> bool:
+    return problem.is_full or problem.is_metadata_fault
+
+
+def _lacks_disk(problem: HealthCondition) -> bool:
+    return problem.kind.is_about_disk and problem.loses_copies

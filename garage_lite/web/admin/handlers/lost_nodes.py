@@ -3,16 +3,22 @@
 All offline nodes are treated together, because a layout change can't end while one of them keeps
 its role. A node that serves in another group counts as offline. A removal that was interrupted
 can be requested again.
+
+A removal gives up the copies on those nodes. The owner must therefore name exactly the nodes that
+are offline, and accept at least the risk that exists at that moment. It is refused if some files
+have no copy on a running node.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from garage_lite.core.cluster.layout.state import TARGET_REPLICATION_FACTOR
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import CLUSTER_KEY_MISSING
+from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.groups import last_role
 from garage_lite.core.layout.history import Obstacle
@@ -30,6 +36,7 @@ from garage_lite.web.admin.protocol.errors import bad_request
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
         IncompleteReason,
+        LocalGetNodeHealthResponse,
         NamedNode,
         PreviewLostNodeRemovalResponse,
         RemoveLostNodesRequest,
@@ -78,36 +85,53 @@ def _replacements(context: AdminContext, lost: set[NodeId]) -> set[NodeId]:
     return spares | retiring
 
 
+def _reports_all_copies(report: LocalGetNodeHealthResponse | None) -> bool:
+    """Return whether a node has reported that it has nothing left to fetch or to check."""
+    if report is None or backlog_bytes(report):
+        return False
+    return not any(report.get(work) for work in ("fetching", "gaining", "checking", "comparing"))
+
+
+def _why_incomplete(
+    report: LocalGetNodeHealthResponse | None,
+    problems: Sequence[HealthCondition],
+    *,
+    is_caught_up: bool,
+) -> IncompleteReason | None:
+    """Return why a running node may lack some of its copies, or None if it surely has them all.
+
+    `report` and `problems` are that node's. Only "copying" ends by itself, so it comes last.
+    """
+    # Without the cluster key, the node can't read its copies of encrypted objects.
+    is_damaged = any(each.may_lack_data or each.kind is CLUSTER_KEY_MISSING for each in problems)
+    if is_caught_up and _reports_all_copies(report) and not is_damaged:
+        return None
+    if any(each.is_full for each in problems):
+        return "full"
+    if report is not None and report.get("awaitsAbsentNodes"):
+        return "needs_lost"
+    if is_damaged or any(each.is_fault for each in problems):
+        return "faulty"
+    return "copying"
+
+
 async def _assess(context: AdminContext) -> _Assessment:
+    """Ask the running nodes for their state, and judge the risk of giving up the others."""
     state = await cluster_state(context, ask_peers=True)
-    damaged = {
-        problem.node
-        for problem, _ in state.problems
-        if problem.may_lack_data or problem.kind is CLUSTER_KEY_MISSING
-    }
-    complete = {
-        node
-        for node in quorum_nodes(context)
-        if (report := state.reports.get(node.hex())) is not None
-        and not (report.get("fetching") or report.get("gaining"))
-        and not (report.get("checking") or report.get("comparing"))
-        and not backlog_bytes(report)
-        and not is_catching_up(context, node)
-        and node.hex() not in damaged
-    }
-    history, lost = context.layout.history, _offline(context)
-    incomplete = set(history.storage_nodes()) - lost - complete
-
-    def reason(node: str) -> IncompleteReason:
-        own = [problem for problem, _ in state.problems if problem.node == node]
-        if any(problem.is_full for problem in own):
-            return "full"
-        if node in state.reports and state.reports[node].get("awaitsAbsentNodes"):
-            return "needs_lost"
-        return "faulty" if node in damaged or any(each.is_fault for each in own) else "copying"
-
-    reasons = {node: reason(node.hex()) for node in sorted(incomplete)}
-    return _Assessment(lost, reasons, verdict(history, context.layout.mode, lost, incomplete))
+    history = context.layout.history
+    lost = _offline(context)
+    in_quorums = quorum_nodes(context)
+    incomplete: dict[NodeId, IncompleteReason] = {}
+    for node in sorted(set(history.storage_nodes()) - lost):
+        reason = _why_incomplete(
+            state.reports.get(node.hex()),
+            [problem for problem, _ in state.problems if problem.node == node.hex()],
+            is_caught_up=node in in_quorums and not is_catching_up(context, node),
+        )
+        if reason is not None:
+            incomplete[node] = reason
+    risk = verdict(history, context.layout.mode, lost, set(incomplete))
+    return _Assessment(lost, incomplete, risk)
 
 
 async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:

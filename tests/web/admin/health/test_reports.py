@@ -26,7 +26,8 @@ from garage_lite.core.workers.block import presence
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.event_messages import message_of, sample_message
 from garage_lite.web.admin.handlers.health import FaultProbe
-from garage_lite.web.admin.handlers.health_probes import live_copies, observe
+from garage_lite.web.admin.handlers.health_probes import observe
+from garage_lite.web.admin.handlers.redundancy import live_copies
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.status_page import health_summary
 from garage_lite.web.s3.protocol.errors import as_s3_error
