@@ -14,7 +14,7 @@ import errno
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Set
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from garage_lite.core.errors import (
     GarageLiteError,
@@ -82,6 +82,29 @@ class BackupObservation:
     """Either "paused", or "running" if a long run is making progress."""
     damaged_ms: int | None = None
     """When older generations were found to have lost data, if that was recently."""
+
+
+class _Prepared(NamedTuple):
+    """A destination that is ready for its schedule."""
+
+    fields: dict[str, Any]
+    """New values for its `BackupSchedule`."""
+    root: Root
+    location: Location
+    has_generated_passphrase: bool
+
+
+def _needs_new_passphrase(options: ScheduleOptions, stored: Secrets, *, is_scheduled: bool) -> bool:
+    """Return whether a new encrypted backup gets a generated passphrase."""
+    if options.passphrase:
+        return False
+    # A new disk at a scheduled address gets the passphrase that the owner has written down.
+    return not (is_scheduled and stored.passphrase)
+
+
+def _check_strength(secrets: Secrets, options: ScheduleOptions) -> None:
+    if options.refuse_weak and is_weak_passphrase(secrets.passphrase or ""):
+        raise InvalidArgument(TOO_WEAK)
 
 
 class BackupService(Destinations):
@@ -297,8 +320,9 @@ class BackupService(Destinations):
             plan = Plan(self, address, options)
             await plan.begin()
             async with _checking(address):
-                fields, root, location, is_generated = await self._prepare(address, force, options)
-            await plan.examine(location, root)
+                prepared = await self._prepare(address, force, options)
+            root = prepared.root
+            await plan.examine(prepared.location, root)
             run = root.generations[0].summary.run if root.generations else None
             old, now_ms = self.record.find(address), self.host.clock.now_ms()
             every_s = interval_s or (old.interval_s if old else INTERVAL_SECONDS_DEFAULT)
@@ -306,12 +330,12 @@ class BackupService(Destinations):
             def change(record: BackupRecord) -> BackupRecord:
                 replaced = record.replaced_by(address, add=options.add)
                 record = record.scheduled(address, every_s, now_ms, run, replaced)
-                return plan.applied(record, now_ms).changed(address, **fields)
+                return plan.applied(record, now_ms).changed(address, **prepared.fields)
 
             await self.store(change)
             if run is None and old is not None and old.generations:
                 self.disks.forget(address)
-            if old is not None and old.bandwidth != fields["bandwidth"]:
+            if old is not None and old.bandwidth != prepared.fields["bandwidth"]:
                 self.dispatcher.runner(address).stop()
             if plan.changes_buckets(old):
                 self.dispatcher.runner(address).stop()
@@ -322,13 +346,13 @@ class BackupService(Destinations):
                     self.dispatcher.runner(each.address).request(Kind.RUN)
             self.dispatcher.wake()
             await self._forget_secrets()
-        return is_generated
+        return prepared.has_generated_passphrase
 
-    async def _prepare(
-        self, address: str, force: bool, options: ScheduleOptions
-    ) -> tuple[dict[str, Any], Root, Location, bool]:
-        """Return the fields of the schedule, its backup's root and location, and whether the
-        generated passphrase was used."""
+    async def _prepare(self, address: str, force: bool, options: ScheduleOptions) -> _Prepared:
+        """Open the destination's backup or start an empty one, and store the secrets that open it.
+
+        An encrypted backup that exists stays encrypted, and keeps its passphrase.
+        """
         from garage_lite.services.backup.schedule.scheduled import (
             changed_schedule,
             retention_fields,
@@ -336,41 +360,40 @@ class BackupService(Destinations):
 
         old = self.record.find(address)
         wanted = changed_schedule(old or BackupSchedule(address, 0, 0), options)
-        before = self.secrets.of(address)
-        secrets = before.changed(options)
-        found = await (await self.open(self.location_of(wanted, secrets))).describe()
-        root = None if found is None else found.root
-        if found is not None and found.passphrase:
-            secrets = replace(secrets, passphrase=found.passphrase)
-        is_encrypted = wanted.is_encrypted or (found is not None and found.is_encrypted)
-        wanted = wanted._replace(is_encrypted=is_encrypted)
-        # A new disk at a scheduled address gets the passphrase that the owner has written down.
-        is_known = options.passphrase or (old is not None and before.passphrase)
-        if is_generated := found is None and is_encrypted and not is_known:
-            secrets = secrets.generated(options)
-        if (
-            found is None
-            and is_encrypted
-            and options.refuse_weak
-            and is_weak_passphrase(secrets.passphrase or "")
-        ):
-            raise InvalidArgument(TOO_WEAK)
+        stored = self.secrets.of(address)
+        secrets = stored.changed(options)
+        destination = await self.open(self.location_of(wanted, secrets))
+        existing = await destination.describe()
+        root = None
+        is_generated = False
+        if existing is not None:
+            root = existing.root
+            wanted = wanted._replace(is_encrypted=wanted.is_encrypted or existing.is_encrypted)
+            secrets = replace(secrets, passphrase=existing.passphrase or secrets.passphrase)
+        elif wanted.is_encrypted:
+            is_generated = _needs_new_passphrase(options, stored, is_scheduled=old is not None)
+            if is_generated:
+                secrets = secrets.generated(options)
+            _check_strength(secrets, options)
         retention = retention_fields(old, root, options.retention)
-        destination = await self.open(location := self.location_of(wanted, secrets))
-        if root is None and is_encrypted:
+
+        location = self.location_of(wanted, secrets)
+        destination = await self.open(location)
+        if root is None and wanted.is_encrypted:
             root = await self._create_encrypted(destination, address, secrets, force)
         elif root is None or not self.dispatcher.is_in_use(address):
+            # Preparing claims the backup, so it is left out while this node is working there.
             root = await destination.prepare(force)
-        if is_encrypted:
+        if wanted.is_encrypted:
             await self.secrets.set(address, secrets)
         fields = {
-            "is_encrypted": is_encrypted,
+            "is_encrypted": wanted.is_encrypted,
             "region": wanted.region,
             "bandwidth": wanted.bandwidth,
             "generations": len(root.generations),
             **retention,
         }
-        return fields, root, location, is_generated
+        return _Prepared(fields, root, location, is_generated)
 
     async def _create_encrypted(
         self, destination: Destination, address: str, secrets: Secrets, force: bool
@@ -395,9 +418,9 @@ class BackupService(Destinations):
         await self._forget_secrets()
 
     async def _forget_secrets(self) -> None:
+        """Remove the secrets and the caches of the destinations that are no longer scheduled."""
         from garage_lite.services.backup.schedule.rotation import secret_keys
 
-        """Also remove the caches of the destinations that are no longer scheduled."""
         await self.caches.keep_only([*self.addresses(), *self._changes])
         try:
             kept = [*self.addresses(), *self._changes, *secret_keys(self.record)]

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.health.backups import DamagedGeneration, Progress
@@ -70,47 +71,101 @@ async def verify(
     """
     is_daily = resumable is not None and resumable.share is not None
     async with open_repository(host, location) as repository:
-        root, blobs = repository.root, repository.blobs
+        root = repository.root
+        blobs = repository.blobs
         with counting_reads(report) as counting:
-            walk = Walk(repository, meter := Meter(counting), resumable)
+            meter = Meter(counting)
+            walk = Walk(repository, meter, resumable)
             await walk.read()
         losses = await blobs.scratch.run(blobs.index.losses)
         verdicts = await load_verdicts(blobs, losses) if is_daily else Verdicts(losses)
-        unknown = [each for each in root.generations if key_of(each) not in verdicts.generations]
-        found = await _check_generations(repository, unknown, meter)
-        verdicts.generations.update(zip(map(key_of, unknown), found, strict=True))
-        newest, *older = (verdicts.generations[key_of(each)] for each in root.generations)
-        damage, older_damage = await _file_damage(repository, verdicts, newest)
-        if unknown and not damage.packs and await has_lost_a_copy(blobs, root):
-            damage.packs += 1
-            damage.name("a file with one of the two copies of the metadata is missing")
-        damage.add(newest)
-        for each in older:
-            older_damage.add(each)
-        if (damage.count or (older_damage.count and unknown)) and await _has_changed(repository):
+        findings = await _find_damage(repository, verdicts, meter)
+        if findings.may_come_from_pruning and await _has_changed(repository):
             raise BackupFailed(
                 f"A backup wrote to {location.address} during the verification. Verify it again."
             )
-        has_read_all = not (is_daily or walk.is_resumed)
-        is_noted = bool(damage.count) and await _note_damage(blobs, has_read_all)
-        await save_verdicts(blobs, root, Verdicts(losses) if damage.count else verdicts)
-        generation = root.generations[0]
-        problems = generation.problems
-        if generation.format1 and not (problems or generation.history or damage.metadata):
-            problems = await _unsound_objects(repository, generation)
-        advice = _advice(root, older, is_repair_due=bool(newest.count))
-        is_encrypted = repository.keys.is_encrypting
+
+        is_noted = False
+        if findings.repairable.count:
+            is_noted = await _note_damage(blobs, has_read_all=not (is_daily or walk.is_resumed))
+            # No verdict is kept, so that the next check examines every generation again.
+            await save_verdicts(blobs, root, Verdicts(losses))
+        else:
+            await save_verdicts(blobs, root, verdicts)
+        problems = await _problems_of_newest(repository, findings.repairable)
+        is_repair_due = findings.of_newest.count > 0
+        verified = Verified(
+            root=root,
+            damage=findings.repairable,
+            older_damage=findings.older,
+            advice=_advice(root, findings.of_each_older, is_repair_due=is_repair_due),
+            is_noted=is_noted,
+            problems=problems,
+            is_encrypted=repository.keys.is_encrypting,
+            damaged=None if is_repair_due else _damaged_generations(root, findings.of_each_older),
+            kept_packs=verdicts.kept_packs,
+        )
         await walk.finish()
-    damaged = [
-        DamagedGeneration(root.id, each.summary.made_ms, lacking.count)
-        for each, lacking in zip(root.generations[1:], older, strict=True)
-        if lacking.count
+    return verified
+
+
+class _Findings(NamedTuple):
+    repairable: Damage
+    """The total for `Verified.damage`."""
+    older: Damage
+    """The total for `Verified.older_damage`."""
+    of_newest: Damage
+    """What the newest generation lacks."""
+    of_each_older: list[Damage]
+    """What each other generation lacks, in the order of the root."""
+    has_new_verdicts: bool
+    """Whether any generation was examined now, and not only looked up in the cache."""
+
+    @property
+    def may_come_from_pruning(self) -> bool:
+        """Whether the damage may only be files that a run has removed during this check."""
+        if self.repairable.count:
+            return True
+        return self.older.count > 0 and self.has_new_verdicts
+
+
+async def _find_damage(repository: Repository, verdicts: Verdicts, meter: Meter) -> _Findings:
+    """Add a verdict for each generation that has none, and sum up the damage to the backup."""
+    root = repository.root
+    unchecked = [each for each in root.generations if key_of(each) not in verdicts.generations]
+    lacking = await _check_generations(repository, unchecked, meter)
+    verdicts.generations.update(zip(map(key_of, unchecked), lacking, strict=True))
+    of_newest, *of_each_older = (verdicts.generations[key_of(each)] for each in root.generations)
+
+    repairable, older = await _file_damage(repository, verdicts, of_newest)
+    # No generation lacks anything while one of the two copies is left, so that needs its own check.
+    if unchecked and not repairable.packs and await has_lost_a_copy(repository.blobs, root):
+        repairable.packs += 1
+        repairable.name("a file with one of the two copies of the metadata is missing")
+    repairable.add(of_newest)
+    for each in of_each_older:
+        older.add(each)
+    return _Findings(repairable, older, of_newest, of_each_older, has_new_verdicts=bool(unchecked))
+
+
+async def _problems_of_newest(repository: Repository, damage: Damage) -> list[str]:
+    """Return what the newest generation lacked already when it was made.
+
+    A run records that. If an old release did not, the rows are checked now, unless damaged.
+    """
+    generation = repository.root.generations[0]
+    was_checked = not generation.format1 or generation.problems or generation.history
+    if was_checked or damage.metadata:
+        return generation.problems
+    return await _unsound_objects(repository, generation)
+
+
+def _damaged_generations(root: Root, older: Sequence[Damage]) -> list[DamagedGeneration]:
+    return [
+        DamagedGeneration(root.id, generation.summary.made_ms, damage.count)
+        for generation, damage in zip(root.generations[1:], older, strict=True)
+        if damage.count
     ]
-    lasting = None if newest.count else damaged
-    kept = verdicts.kept_packs
-    return Verified(
-        root, damage, older_damage, advice, is_noted, problems, is_encrypted, lasting, kept
-    )
 
 
 async def _has_changed(repository: Repository) -> bool:
@@ -161,7 +216,7 @@ def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str
     return lines
 
 
-async def _note_damage(blobs: Blobs, has_read_all: bool) -> bool:
+async def _note_damage(blobs: Blobs, *, has_read_all: bool) -> bool:
     try:
         await write_note(blobs, has_read_all=has_read_all)
     except BackupFailed:  # the destination is read-only or full

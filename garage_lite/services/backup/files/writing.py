@@ -1,7 +1,8 @@
 """Compares one version of a backup with the bucket, and writes it if the request says so.
 
 It replaces a file only with `overwrite` or `keeps_replaced`, and only one that the owner's
-confirmation covers. Each write is conditional on the version that was compared.
+confirmation covers. Without those options, it only writes a damaged file again with the same
+content. Each write is conditional on the version that was compared.
 """
 
 from __future__ import annotations
@@ -91,8 +92,38 @@ class Result(NamedTuple):
     place: Place
 
 
+class _Present(NamedTuple):
+    """What the bucket has at a key, compared with the backup's version."""
+
+    key: bytes
+    newest: ObjectVersion | None
+    """The file or its delete marker."""
+    has_same_content: bool
+    was_damaged: bool
+    """Whether the file lacked blocks before the job fetched those that the backup has."""
+    lacks_blocks: bool
+    is_from_chosen_time: bool
+    """Whether the key has changed since the backup, but not since the time to go back to."""
+
+    def place(self, placement: Placement) -> Place:
+        return Place(placement, self.key, self.newest)
+
+
+def _result_if_matching(present: _Present) -> Result | None:
+    """Return the result if the key has the state that the owner asks for, or None if it differs."""
+    if present.has_same_content:
+        if present.lacks_blocks:
+            # Writing the same content again loses nothing, so the name counts as free.
+            return Result(Outcome.RESTORED, present.place(Placement.FREE))
+        outcome = Outcome.REPAIRED if present.was_damaged else Outcome.UNCHANGED
+        return Result(outcome, present.place(Placement.IS_BACK))
+    if present.is_from_chosen_time and not present.lacks_blocks:
+        return Result(Outcome.UNCHANGED, present.place(Placement.STAYS))
+    return None
+
+
 class VersionWriter:
-    """For a preview, it writes nothing."""
+    """Restores the versions of one job. For a preview, it writes nothing."""
 
     def __init__(
         self,
@@ -109,47 +140,70 @@ class VersionWriter:
         """For a preview, the bytes that the quota leaves."""
 
     async def restore(self, chosen: Chosen, *, is_taken: bool, was_damaged: bool) -> Result:
-        """`is_taken` is as for `Placer.find`. `was_damaged` says that the present file lacked
-        blocks. Raises Unreadable, and the errors of `Objects.put`."""
+        """Write a version if the bucket lacks it and the request allows it, and say what happened.
+
+        `is_taken` is as for `Placer.find`. `was_damaged` says that the present file lacked
+        blocks. Raises Unreadable, and the errors of `Objects.put`.
+        """
         bucket = await self._services.catalog.confirmed_bucket(self._job.bucket)
         async with self._placer.holding(bucket, chosen.entry.key):
-            result = await self._compare(bucket, chosen, chosen.entry.key, is_taken, was_damaged)
-            if result.outcome in (Outcome.RESTORED, Outcome.KEPT) and self._is_later(
-                chosen, result.place
-            ):
+            result = await self._compare(bucket, chosen, is_taken=is_taken, was_damaged=was_damaged)
+            differs = result.outcome in (Outcome.RESTORED, Outcome.KEPT)
+            if differs and self._is_later(chosen, result.place):
                 return Result(Outcome.LATER, result.place)
             if result.outcome is Outcome.RESTORED:
                 await self._write(chosen, result.place)
             return result
 
     async def _compare(
-        self, bucket: Bucket, chosen: Chosen, key: bytes, is_taken: bool, was_damaged: bool
+        self, bucket: Bucket, chosen: Chosen, *, is_taken: bool, was_damaged: bool
     ) -> Result:
-        objects, request = self._services.objects, self._request
-        newest = await objects.newest(bucket.id, key)
-        current = _file(newest)
-        is_same = current is not None and current.etag_text == chosen.entry.version.etag_text
-        is_whole = not (current and was_damaged) or await has_content(
-            objects.storage, bucket.id, current
-        )
-        if is_same and not is_whole:
-            return Result(Outcome.RESTORED, Place(Placement.FREE, key, newest))
-        if is_same:
-            outcome = Outcome.REPAIRED if was_damaged else Outcome.UNCHANGED
-            return Result(outcome, Place(Placement.IS_BACK, key, newest))
-        untouched = Place(Placement.STAYS, key, newest)
-        if newest and is_whole and self._is_state_of_then(newest, chosen):
-            return Result(Outcome.UNCHANGED, untouched)
-        if request.new_folder and key == chosen.entry.key:
-            return await self._compare(bucket, chosen, request.in_new_folder(key), is_taken, False)
-        if current and not (request.overwrite or request.keeps_replaced):
-            if not is_whole:
+        """Return what restoring a version would do, and at which key. This writes nothing.
+
+        Raises Unreadable if the present file is damaged, differs and may not be replaced.
+        """
+        request = self._request
+        present = await self._look_up(bucket, chosen, chosen.entry.key, was_damaged=was_damaged)
+        result = _result_if_matching(present)
+        if result is None and request.new_folder:
+            # The original name stays as it is. An earlier attempt may have written the new one.
+            new_key = request.in_new_folder(chosen.entry.key)
+            present = await self._look_up(bucket, chosen, new_key, was_damaged=False)
+            result = _result_if_matching(present)
+        if result is not None:
+            return result
+
+        untouched = present.place(Placement.STAYS)
+        may_replace = request.overwrite or request.keeps_replaced
+        if _file(present.newest) is not None and not may_replace:
+            if present.lacks_blocks:
                 raise Unreadable(_DIFFERS)
             return Result(Outcome.KEPT, untouched)
         place = await self._place(bucket, chosen, untouched, is_taken)
         if not place.needs_write:
             return Result(Outcome.UNCHANGED, place)
         return Result(Outcome.SUSPECT if chosen.wanted.is_suspect else Outcome.RESTORED, place)
+
+    async def _look_up(
+        self, bucket: Bucket, chosen: Chosen, key: bytes, *, was_damaged: bool
+    ) -> _Present:
+        """Read what the bucket has at a key. Blocks are checked only if the file was damaged."""
+        objects = self._services.objects
+        newest = await objects.newest(bucket.id, key)
+        current = _file(newest)
+        has_same_content = lacks_blocks = False
+        if current is not None:
+            has_same_content = current.etag_text == chosen.entry.version.etag_text
+            if was_damaged:
+                lacks_blocks = not await has_content(objects.storage, bucket.id, current)
+        return _Present(
+            key,
+            newest,
+            has_same_content=has_same_content,
+            was_damaged=was_damaged,
+            lacks_blocks=lacks_blocks,
+            is_from_chosen_time=newest is not None and self._is_state_of_then(newest, chosen),
+        )
 
     async def _place(
         self, bucket: Bucket, chosen: Chosen, untouched: Place, is_taken: bool

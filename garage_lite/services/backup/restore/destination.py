@@ -13,7 +13,7 @@ import copy
 import json
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
@@ -265,46 +265,78 @@ def _with_new_config(
     appliance: str | None,
     wanted: Destination,
 ) -> Plan:
-    saved, paths, into = saved_files(settings), settings["paths"], wanted.into
+    """Return the plan for a node that has no configuration file yet, and gets the backup's."""
+    saved = saved_files(settings)
+    paths = settings["paths"]
     text = saved.get(CONFIG_NAME)
-    if text is None:
-        before = embedded_table(parent_of(paths["metadata_dir"]))
+    if text is None:  # The node ran without a configuration file.
+        original = embedded_table(parent_of(paths["metadata_dir"]))
     else:
-        before = _parse(text, "The saved configuration")
-    table = copy.deepcopy(before)
-    metadata_dir = paths["metadata_dir"] if into is None else f"{into}/meta"
-    table["metadata_dir"] = metadata_dir
-    if into is not None:
-        table["data_dir"] = f"{into}/data"
-        table.pop("metadata_snapshots_dir", None)
-        table.pop("cluster_key_file", None)
-    elif isinstance(table.get("data_dir"), list):
-        for entry, path in zip(table["data_dir"], paths["data_dir"], strict=False):
-            entry["path"] = path
+        original = _parse(text, "The saved configuration")
+
+    table = copy.deepcopy(original)
+    if wanted.into is None:
+        _keep_directories(table, paths)
     else:
-        table["data_dir"] = paths["data_dir"][0]
-    if not str(table.get("cluster_key_file", "/")).startswith("/"):
-        del table["cluster_key_file"]  # The directory that it was relative to is unknown.
+        _move_directories(table, wanted.into)
     for setting in (*SECRET_SETTINGS, *CERTIFICATE_SETTINGS):
-        section, name = _setting(table, setting)
-        path = section.get(name)
-        is_unnamed = path is None and name.removesuffix("_file") not in section
-        moves = path is not None and (into is not None or not path.startswith("/"))
-        is_joined = setting == "rpc_secret_file" and JOINED_NAME in saved
-        if setting in saved and (moves or (is_unnamed and not is_joined)):
-            if "." in setting:
-                section = table.setdefault(setting.partition(".")[0], section)
-            section[name] = f"{metadata_dir}/{setting.removesuffix('_file')}"
+        if _needs_new_path(table, setting, saved, node_moves=wanted.into is not None):
+            _point_into_metadata_dir(table, setting)
     _set_addresses(table, wanted.addresses)
-    if wanted.is_trial and into is not None:
-        _move_sockets(table, into)
+    if wanted.is_trial and wanted.into is not None:
+        _move_sockets(table, wanted.into)
+
     plan = _directories(host, table, config_file, appliance)
     _add_named_files(host, plan, table, saved)
     if _FORMER_SECRET in settings:  # An old member may have left its secret there.
         plan.files[host.resolve(table["rpc_secret_file"])] = saved["rpc_secret_file"]
-    plan.files[config_file] = text if text is not None and table == before else _toml(table)
+    if text is None or table != original:  # Otherwise the file keeps its comments.
+        text = _toml(table)
+    plan.files[config_file] = text
     plan.notes.append(f"The node's settings are in {config_file}.")
     return plan
+
+
+def _keep_directories(table: Table, paths: Mapping[str, Any]) -> None:
+    """Set the directories to the absolute paths that they had when the backup was made."""
+    table["metadata_dir"] = paths["metadata_dir"]
+    if isinstance(table.get("data_dir"), list):
+        for entry, path in zip(table["data_dir"], paths["data_dir"], strict=False):
+            entry["path"] = path
+    else:
+        table["data_dir"] = paths["data_dir"][0]
+    if "cluster_key_file" in table and not str(table["cluster_key_file"]).startswith("/"):
+        del table["cluster_key_file"]  # The directory that it was relative to is unknown.
+
+
+def _move_directories(table: Table, into: str) -> None:
+    """Put the directories below `into`, and the snapshots and cluster key in the default places."""
+    table["metadata_dir"] = f"{into}/meta"
+    table["data_dir"] = f"{into}/data"
+    table.pop("metadata_snapshots_dir", None)
+    table.pop("cluster_key_file", None)
+
+
+def _needs_new_path(
+    table: Table, setting: str, saved: Collection[str], *, node_moves: bool
+) -> bool:
+    """Return whether a saved secret or certificate has no usable place in the configuration."""
+    if setting not in saved:
+        return False
+    section, name = _setting(table, setting)
+    path = section.get(name)
+    if path is not None:
+        is_relative = not str(path).startswith("/")  # Its base directory is unknown.
+        return node_moves or is_relative
+    is_inline = name.removesuffix("_file") in section
+    is_in_joined_file = setting == "rpc_secret_file" and JOINED_NAME in saved
+    return not (is_inline or is_in_joined_file)
+
+
+def _point_into_metadata_dir(table: Table, setting: str) -> None:
+    section_name, _, name = setting.rpartition(".")
+    section = table.setdefault(section_name, {}) if section_name else table
+    section[name] = f"{table['metadata_dir']}/{setting.removesuffix('_file')}"
 
 
 def _set_addresses(table: Table, addresses: Mapping[str, str | None]) -> None:

@@ -93,44 +93,81 @@ class Plan(NamedTuple):
 
 
 def plan(active: Sequence[Claim], waiting: Sequence[Claim], now_s: float) -> Plan:
-    """Return the waiting jobs to start, and the active ones to stop."""
-    first = [each for each in active if not each.kind.is_scheduled]
-    start = []
+    """Return the waiting jobs to start, and the active ones to stop.
+
+    Restores, healing and commands have priority, and are never stopped. The scheduled jobs share
+    the places that they leave.
+    """
+    priority_jobs = [each for each in active if not each.kind.is_scheduled]
+    admitted = []
     for claim in waiting:
-        if not claim.kind.is_scheduled and _is_admitted(claim, first, now_s):
-            first.append(claim)
+        if not claim.kind.is_scheduled and _is_admitted(claim, priority_jobs, now_s):
+            priority_jobs.append(claim)
+            admitted.append(claim)
+    scheduled = _plan_scheduled(
+        [each for each in active if each.kind.is_scheduled],
+        [each for each in waiting if each.kind.is_scheduled],
+        priority_jobs,
+        now_s,
+    )
+    return Plan(start=admitted + scheduled.start, stop=scheduled.stop)
+
+
+def _plan_scheduled(
+    active: Sequence[Claim], waiting: Sequence[Claim], priority_jobs: Sequence[Claim], now_s: float
+) -> Plan:
+    """Return which of these scheduled jobs start and stop, beside the jobs with priority."""
+    by_destination = {each.address: each for each in active}
+    running = [each for each in by_destination.values() if not each.is_stopping]
+    continuing = _keeping_their_places(running, priority_jobs, now_s)
+    free_places = _places(priority_jobs) - len(continuing)
+    start = []
+    for claim in _next_of_each_destination(_unhindered(waiting, priority_jobs, now_s), now_s):
+        occupant = by_destination.get(claim.address)
+        if occupant is not None:
+            # The waiting job starts only in a later plan, when its destination is idle.
+            if occupant in continuing and _interrupts(claim, occupant, now_s):
+                continuing.remove(occupant)
+        elif free_places > 0:
+            free_places -= 1
             start.append(claim)
-    current = {each.address: each for each in active if each.kind.is_scheduled}
-    running = [each for each in current.values() if not each.is_stopping]
-    free = _places(first)
-    kept = [each for each in running if not _preceding(each, first, now_s)]
-    kept = sorted(kept, key=lambda each: (each.is_stalled(now_s), each.kind, each.since_s))[:free]
-    free -= len(kept)
-    ready = [e for e in waiting if e.kind.is_scheduled and not _preceding(e, first, now_s)]
-    for claim in _next_of_each_destination(ready, now_s):
-        if (other := current.get(claim.address)) is not None:
-            if other in kept and _interrupts(claim, other, now_s):
-                kept.remove(other)
-        elif free:
-            free -= 1
+        elif (displaced := _displaced_by(claim, continuing, now_s)) is not None:
+            continuing.remove(displaced)
             start.append(claim)
-        elif (other := _displaced_by(claim, kept, now_s)) is not None:
-            kept.remove(other)
-            start.append(claim)
-    return Plan(start, [each for each in running if each not in kept])
+    return Plan(start, stop=[each for each in running if each not in continuing])
+
+
+def _keeping_their_places(
+    running: Sequence[Claim], priority_jobs: Sequence[Claim], now_s: float
+) -> list[Claim]:
+    """Return the running scheduled jobs for which the jobs with priority leave room.
+
+    If places are short, stalled jobs stop first, then the less important, then the latest to start.
+    """
+    candidates = _unhindered(running, priority_jobs, now_s)
+    candidates.sort(key=lambda each: (each.is_stalled(now_s), each.kind, each.since_s))
+    return candidates[: _places(priority_jobs)]
+
+
+def _unhindered(
+    claims: Sequence[Claim], priority_jobs: Sequence[Claim], now_s: float
+) -> list[Claim]:
+    """Return the scheduled jobs that need nothing that a job with priority uses."""
+    return [each for each in claims if _preceding(each, priority_jobs, now_s) is None]
 
 
 def obstacle_of(claim: Claim, active: Sequence[Claim], now_s: float) -> Obstacle | None:
     """Return what keeps a scheduled job from starting at its idle destination, if anything does."""
-    first = [each for each in active if not each.kind.is_scheduled]
-    if (other := _preceding(claim, first, now_s)) is not None:
+    priority_jobs = [each for each in active if not each.kind.is_scheduled]
+    if (other := _preceding(claim, priority_jobs, now_s)) is not None:
         return Obstacle[other.kind.name]
-    return Obstacle.OTHER_DESTINATIONS if len(active) - len(first) >= _places(first) else None
+    taken_places = len(active) - len(priority_jobs)
+    return Obstacle.OTHER_DESTINATIONS if taken_places >= _places(priority_jobs) else None
 
 
-def _places(first: Sequence[Claim]) -> int:
-    """There is always one, so that the schedule never stops altogether."""
-    return max(1, BACKUP_JOBS_MAX - len(first))
+def _places(priority_jobs: Sequence[Claim]) -> int:
+    """Return how many scheduled jobs may run: at least one, so that the schedule never stops."""
+    return max(1, BACKUP_JOBS_MAX - len(priority_jobs))
 
 
 def _is_admitted(claim: Claim, active: Sequence[Claim], now_s: float) -> bool:
@@ -142,10 +179,10 @@ def _is_admitted(claim: Claim, active: Sequence[Claim], now_s: float) -> bool:
     return len(counted) < RESTORES_MAX
 
 
-def _preceding(claim: Claim, first: Sequence[Claim], now_s: float) -> Claim | None:
+def _preceding(claim: Claim, priority_jobs: Sequence[Claim], now_s: float) -> Claim | None:
     """Return a job with priority that needs the destination, or the link for its downloads."""
     downloads = claim.kind is not Kind.RUN and not claim.address.startswith("/")
-    for each in first:
+    for each in priority_jobs:
         is_downloading = each.kind is Kind.RESTORE and not each.address.startswith("/")
         if each.address == claim.address or (
             downloads and is_downloading and not each.is_stalled(now_s)
