@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.block.markers import (
@@ -64,7 +64,6 @@ from garage_lite.core.table.doctor import (
     REFERENCE_CHECK,
     AddRows,
     BlockPresence,
-    MayLag,
     RowCheckResult,
     check_rows,
     tombstone_queue_rows,
@@ -279,56 +278,71 @@ def _check_contents(
     add: AddRows = (lambda rows: None) if new is None else new.add
     blocks, packs = _check_blocks(offline_node, directories, found, findings, add)
     offline_node.progress("Checking the rows")
-    history, owner = _layout(found, findings), _state(found, "state/owner", findings)
-    lookup = None if history is None else Lookup(history, Consistency.CONSISTENT)
-    has_peers = lookup is not None and len(lookup.nodes) > 1
+    history = _layout(found, findings)
+    owner = _state(found, "state/owner", findings)
+    lookup = None
+    has_peers = False
     if history is not None:
+        lookup = Lookup(history, Consistency.CONSISTENT)
+        has_peers = len(lookup.nodes) > 1
         result.has_other_copies = min(history.current.copies, history.current.data_copies) > 1
     _check_cluster_keys(offline_node, found, findings, result.has_other_copies)
-    if (found.losses or found.manifest.damage) and not has_peers:
-        for key_id, record in lost_records(found).items():
-            findings.damage(DERIVED_CHECK, f"cluster key {key_id}", "its record is lost")
-            add([record])
+    may_have_lost_rows = bool(found.losses or found.manifest.damage)
+    if may_have_lost_rows and not has_peers:
+        _rebuild_key_records(found, findings, add)
 
-    # A loss may explain whatever is absent, so that nothing counts as behind.
-    losses = read_losses(offline_node.files, offline_node.metadata_dir)
-    has_loss = found.losses or found.manifest.damage or unaccepted(losses)
-    sources = None if has_loss else lookup
-    may_lag, may_arrive = _lag_rule(sources, owner), partial(_has_other_source, sources, owner)
-    accepted = AcceptedBlocks(_state(found, f"state/{ACCEPTED_BLOCKS_STATE}", Findings()) or b"")
-    holds = partial(_holds, lookup, owner)
-
-    def place_of_block(block: BlockHash) -> BlockPresence:
-        if not holds(block):
-            return BlockPresence.ELSEWHERE
-        presence = _presence(found, blocks, packs, accepted, block, may_arrive)
-        is_unknown = directories.missing and presence is not BlockPresence.CORRUPT
-        return BlockPresence.HERE if is_unknown else presence
-
+    open_loss = unaccepted(read_losses(offline_node.files, offline_node.metadata_dir))
+    duties = _Duties(lookup, owner, has_loss=may_have_lost_rows or open_loss is not None)
+    locator = _BlockLocator(found, blocks, packs, duties, lacks_disk=bool(directories.missing))
     now_us = offline_node.clock.now_us()
-    sound = None if found.gaps else SoundData(holds, lambda b: packs.has(b) or blocks.has(b))
-    check = partial(check_rows, has_peers=has_peers, may_lag=may_lag, sound=sound)
-    checked = check(found, place_of_block, now_us, findings, add)
-    if history is None and any(touches(*each, Table.NODE) for each in lost_ranges):
+    checked = check_rows(
+        found,
+        locator.presence,
+        now_us,
+        findings,
+        add,
+        has_peers=has_peers,
+        may_lag=duties.may_lag,
+        sound=None if found.gaps else SoundData(duties.should_store, locator.has),
+    )
+    if history is None and _touch_table(lost_ranges, Table.NODE):
         text = "the cluster layout is lost, so a node without peers needs its role again"
         findings.damage(LAYOUT_CHECK, found.directory, text)
     result.lost = _describe_losses(found, lost_ranges, checked)
-    result.unreadable, result.unreadable_count = checked.unreadable, checked.unreadable_count
+    result.unreadable = checked.unreadable
+    result.unreadable_count = checked.unreadable_count
     result.facts = _facts(found, blocks, packs, checked)
     if new is None:
         return
+
     offline_node.progress("Repairing")
     result.repairs += [f"{what}: {count}" for what, count in checked.corrected.items()]
-    if found.lost and any(touches(*each, Table.TOMBSTONE) for each in lost_ranges):
+    if found.lost and _touch_table(lost_ranges, Table.TOMBSTONE):
         new.add(tombstone_queue_rows(found, now_us))
-    for row in packs.repair_rows():
-        new.add([row])
-        new.format = FORMAT
-    result.repairs += [*packs.describe_repair(), *blocks.quarantine()]
+    result.repairs += _repair_blocks(blocks, packs, new)
     # This node cannot rebuild the references of objects whose rows are on other nodes.
     new.replace_all_lost = not (result.lost or has_peers)
     new.flush()
     _record_loss(offline_node, found, result, is_rebuilt=new.replace_all_lost)
+
+
+def _touch_table(ranges: Sequence[Range], table: Table) -> bool:
+    return any(touches(*each, table) for each in ranges)
+
+
+def _rebuild_key_records(found: ExaminedStore, findings: Findings, add: AddRows) -> None:
+    """Report the lost records of cluster keys, and pass their replacements to `add`."""
+    for key_id, record in lost_records(found).items():
+        findings.damage(DERIVED_CHECK, f"cluster key {key_id}", "its record is lost")
+        add([record])
+
+
+def _repair_blocks(blocks: BlockCheck, packs: PackCheck, new: NewRows) -> list[str]:
+    """Correct the index of the packs, quarantine corrupt block files, and say what was done."""
+    for row in packs.repair_rows():
+        new.add([row])
+        new.format = FORMAT
+    return [*packs.describe_repair(), *blocks.quarantine()]
 
 
 def _facts(
@@ -347,40 +361,84 @@ def _facts(
     }
 
 
-def _lag_rule(lookup: Lookup | None, owner: bytes | None) -> MayLag:
-    """A node may lag in the partitions that another node stores in any active layout version."""
-    if lookup is None or owner is None:
-        return lambda partition, data: False
-    others = [node for node in lookup.nodes if node != owner]
-    return lambda partition, data: any(lookup.holds(node, partition, data=data) for node in others)
+class _Duties(NamedTuple):
+    """What the layout requires of this node, and what it may lack because it is only behind."""
+
+    lookup: Lookup | None
+    node: bytes | None
+    """Each of these two is None if the metadata does not have it."""
+    has_loss: bool
+    """A loss may explain whatever is absent, so that nothing counts as behind."""
+
+    def should_store(self, block: BlockHash) -> bool:
+        """Return whether the node is a replica of a block. If that is unknown, it counts as one."""
+        if self.lookup is None or not self.node:
+            return True
+        return self.lookup.holds(NodeId(self.node), partition_of(block), data=True)
+
+    def may_lag(self, partition: int, data: bool) -> bool:
+        """Return whether another node stores a partition's rows or data in any active version."""
+        if self.has_loss or self.lookup is None or self.node is None:
+            return False
+        others = (node for node in self.lookup.nodes if node != self.node)
+        return any(self.lookup.holds(node, partition, data=data) for node in others)
+
+    def may_arrive(self, block: BlockHash) -> bool:
+        """Return whether another node may still send a block.
+
+        Blocks keep moving after a layout change has ended, so former replicas count too.
+        """
+        if self.has_loss or self.lookup is None or self.node is None:
+            return False
+        sources = self.lookup.block_readers(partition_of(block), lambda _: 0.0)
+        return any(node != self.node for node in sources)
 
 
-def _holds(lookup: Lookup | None, owner: bytes | None, block: BlockHash) -> bool:
-    return not (lookup and owner) or lookup.holds(NodeId(owner), partition_of(block), data=True)
+class _BlockLocator:
+    """Tells the check of the rows where each block is that they refer to."""
 
+    def __init__(
+        self,
+        store: ExaminedStore,
+        blocks: BlockCheck,
+        packs: PackCheck,
+        duties: _Duties,
+        *,
+        lacks_disk: bool,
+    ) -> None:
+        self._store = store
+        self._blocks = blocks
+        self._packs = packs
+        self._duties = duties
+        self._lacks_disk = lacks_disk
+        accepted = _state(store, f"state/{ACCEPTED_BLOCKS_STATE}", Findings())
+        self._accepted = AcceptedBlocks(accepted or b"")
 
-def _has_other_source(lookup: Lookup | None, owner: bytes | None, block: BlockHash) -> bool:
-    """Blocks keep moving after a layout change has ended, so former replicas count too."""
-    if lookup is None or owner is None:
-        return False
-    return any(node != owner for node in lookup.block_readers(partition_of(block), lambda _: 0.0))
+    def has(self, block: BlockHash) -> bool:
+        return self._packs.has(block) or self._blocks.has(block)
 
+    def presence(self, block: BlockHash) -> BlockPresence:
+        """Return where a block is. No block counts as lost while it may be on a missing disk."""
+        if not self._duties.should_store(block):
+            return BlockPresence.ELSEWHERE
+        presence = self._on_connected_disks(block)
+        if self._lacks_disk and presence is not BlockPresence.CORRUPT:
+            return BlockPresence.HERE
+        return presence
 
-def _presence(
-    found: ExaminedStore,
-    blocks: BlockCheck,
-    packs: PackCheck,
-    accepted: AcceptedBlocks,
-    block: BlockHash,
-    may_arrive: Callable[[BlockHash], bool],
-) -> BlockPresence:
-    if packs.has(block) or blocks.has(block) or packs.find(block, may_lag=may_arrive(block)):
-        return BlockPresence.HERE
-    if packs.is_corrupt(block) or blocks.is_corrupt(block):
-        return BlockPresence.CORRUPT
-    if packs.is_indexed(block) or block in accepted or _is_marked_lost(found, block):
-        return BlockPresence.GONE
-    return BlockPresence.AWAITED if may_arrive(block) else BlockPresence.MISSING
+    def _on_connected_disks(self, block: BlockHash) -> BlockPresence:
+        packs = self._packs
+        if self.has(block) or packs.find(block, may_lag=self._duties.may_arrive(block)):
+            return BlockPresence.HERE
+        if packs.is_corrupt(block) or self._blocks.is_corrupt(block):
+            return BlockPresence.CORRUPT
+        if (
+            packs.is_indexed(block)
+            or block in self._accepted
+            or _is_marked_lost(self._store, block)
+        ):
+            return BlockPresence.GONE
+        return BlockPresence.AWAITED if self._duties.may_arrive(block) else BlockPresence.MISSING
 
 
 def _is_marked_lost(found: ExaminedStore, block: BlockHash) -> bool:

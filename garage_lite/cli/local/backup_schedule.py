@@ -355,13 +355,13 @@ def _print_status(found: BackupStatus) -> None:
     if len(destinations) > 1:
         blocks = [
             [
-                *_state_rows(each, each, (each["destination"], each["intervalSeconds"])),
+                *_state_rows(each, each, _Schedule(each["destination"], each["intervalSeconds"])),
                 *_setting_rows(each),
             ]
             for each in destinations
         ]
     else:
-        target = (planned["folder"], planned["intervalSeconds"]) if planned else None
+        target = _Schedule(planned["folder"], planned["intervalSeconds"]) if planned else None
         blocks = [_state_rows(found, next(iter(destinations), None), target)]
         blocks[0] += [row for each in destinations for row in _setting_rows(each)]
     if buckets := found.get("inNoBackup"):
@@ -376,38 +376,77 @@ def _print_status(found: BackupStatus) -> None:
         print_table(rows)
 
 
+class _Schedule(NamedTuple):
+    address: str
+    interval_s: int
+
+
 def _state_rows(
     state: BackupStatus | BackupDestination,
-    own: BackupDestination | None,
-    planned: tuple[str, int] | None,
+    destination: BackupDestination | None,
+    schedule: _Schedule | None,
 ) -> list[Row]:
-    """`state` is the whole status, or that of the destination `own`. `planned` has its address and
-    its interval."""
-    good, error, progress = state["lastGood"], state["lastError"], state["progress"]
-    rows: list[Row] = [("Schedule:", "none"), ("Last good backup:", "none")]
-    address, activity = planned and planned[0], own and own.get("state")
-    if planned is not None:
-        rows[0] = ("Schedule:", f"every {_interval(planned[1])} into {address}")
-    if good is not None:
-        totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
-        place = good.get("folder", address)
-        rows[1] = (rows[1][0], f"{format_time(good['madeAt'])} in {place} ({totals})")
-    if good is None and progress and activity == "running":
-        rows[1] = (rows[1][0], "none; the first backup is in progress")
-    if own and (paused := own.get("pausedAt")):
-        rows.append(("Paused:", f"since {format_time(paused)}; see `garage-lite backup resume`"))
-    if own and (restore := own.get("restoreProgress")):
-        phase = "Paused" if own.get("isRestorePaused") else restore["phase"]
-        rows.append(("File restore:", progress_text(_progress_of(restore)._replace(phase=phase))))
-    if own and (waiting := own.get("waiting")):
-        job, reason = (_WAITING.get(each, each) for each in (waiting["job"], waiting["reason"]))
-        rows.append(("Waiting:", f"{job}, {reason}"))
-    elif (progress or state.get("isRunning")) and activity != "waiting":
+    """Return the rows that say how backups are going.
+
+    `state` is that of the destination, or the whole status if the node has at most one.
+    """
+    rows: list[Row] = [
+        ("Schedule:", _schedule_text(schedule)),
+        ("Last good backup:", _last_good_text(state, destination, schedule)),
+    ]
+    if destination:
+        rows += _hindrance_rows(destination)
+    progress = state["progress"]
+    has_begun = progress or state.get("isRunning")
+    if has_begun and not _is_waiting(destination):
         rows.append(("Running:", progress_text(_progress_of(progress)) if progress else "yes"))
-    if error is not None:
+    if (error := state["lastError"]) is not None:
         rows.append(("Last run failed:", f"{format_time(error['at'])}: {error['message']}"))
     if state["isOverdue"]:
         rows.append(("Overdue:", "yes"))
+    return rows
+
+
+def _schedule_text(schedule: _Schedule | None) -> str:
+    if schedule is None:
+        return "none"
+    return f"every {_interval(schedule.interval_s)} into {schedule.address}"
+
+
+def _last_good_text(
+    state: BackupStatus | BackupDestination,
+    destination: BackupDestination | None,
+    schedule: _Schedule | None,
+) -> str:
+    good = state["lastGood"]
+    if good is not None:
+        totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
+        place = good.get("folder", schedule.address if schedule else None)
+        return f"{format_time(good['madeAt'])} in {place} ({totals})"
+    is_running = destination is not None and destination.get("state") == "running"
+    if is_running and state["progress"]:
+        return "none; the first backup is in progress"
+    return "none"
+
+
+def _is_waiting(destination: BackupDestination | None) -> bool:
+    if destination is None:
+        return False
+    return bool(destination.get("waiting")) or destination.get("state") == "waiting"
+
+
+def _hindrance_rows(destination: BackupDestination) -> list[Row]:
+    """Return the rows about what holds up a destination's scheduled jobs."""
+    rows: list[Row] = []
+    if paused := destination.get("pausedAt"):
+        rows.append(("Paused:", f"since {format_time(paused)}; see `garage-lite backup resume`"))
+    if restore := destination.get("restoreProgress"):
+        phase = "Paused" if destination.get("isRestorePaused") else restore["phase"]
+        rows.append(("File restore:", progress_text(_progress_of(restore)._replace(phase=phase))))
+    if waiting := destination.get("waiting"):
+        job = _WAITING.get(waiting["job"], waiting["job"])
+        reason = _WAITING.get(waiting["reason"], waiting["reason"])
+        rows.append(("Waiting:", f"{job}, {reason}"))
     return rows
 
 

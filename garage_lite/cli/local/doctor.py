@@ -10,6 +10,7 @@ import datetime
 import json
 import os
 import sys
+from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -93,7 +94,7 @@ def doctor(context: Context) -> int:
         print(f"Warning: {file_system_text(warning)}", file=sys.stderr)
     if context.json.is_wanted:
         context.json.show(_report(offline_node, result) | _more(result, context.values["repair"]))
-    _print(result, context.values["repair"], offline_node.verify)
+    _print(result, repaired=context.values["repair"], verified=offline_node.verify)
     return EXIT_OK if result.findings.sound else EXIT_DAMAGED
 
 
@@ -127,7 +128,15 @@ def _file_system_warnings(node: OfflineNode) -> list[FileSystemWarning]:
     return [file_system_json(warning) for warning in file_system_warnings(node.files, paths)]
 
 
-def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
+def _print(result: DoctorResult, *, repaired: bool, verified: bool) -> None:
+    _print_findings(result)
+    _print_losses(result)
+    print(_conclusion(result, repaired=repaired))
+    for caveat in _caveats(result, verified=verified):
+        print(caveat)
+
+
+def _print_findings(result: DoctorResult) -> None:
     findings = result.findings
     shown = [
         f for f in findings.reported if f.severity is Severity.DAMAGE or f.check in _SHOWN_NOTES
@@ -143,39 +152,45 @@ def _print(result: DoctorResult, repaired: bool, verified: bool) -> None:
         print(f"{severity}: {check}: {count}")
     for done in result.repairs:
         print(f"done: {done}")
-    _print_losses(result)
-    rows = sum(result.facts["rows"].values())
-    looked = (
-        f"{format_count(rows, 'row')} and {format_count(result.facts['blockFiles'], 'block file')}"
-    )
-    if findings.sound and result.open_losses:
-        print(
-            f"Checked {looked}. No new damage, but this node has recorded a loss: start it, and"
+
+
+def _conclusion(result: DoctorResult, *, repaired: bool) -> str:
+    """Return the line that says what was checked, and the most serious thing that was found."""
+    rows = format_count(sum(result.facts["rows"].values()), "row")
+    block_files = format_count(result.facts["blockFiles"], "block file")
+    checked = f"{rows} and {block_files}"
+    if not result.findings.sound:
+        return f"Checked {checked}. {_advice(result, repaired)}"
+    if result.open_losses:
+        return (
+            f"Checked {checked}. No new damage, but this node has recorded a loss: start it, and"
             " check `garage-lite troubles`."
         )
-    elif findings.sound and result.warnings:
-        print(f"Sound: {looked}, but the last writes may be missing.")
-    elif findings.sound and findings.is_behind:
-        print(f"Sound: {looked}, but this copy is incomplete.")
-    elif findings.sound:
-        print(f"Sound: {looked}.")
-    else:
-        print(f"Checked {looked}. {_advice(result, repaired)}")
+    if result.warnings:
+        return f"Sound: {checked}, but the last writes may be missing."
+    if result.findings.is_behind:
+        return f"Sound: {checked}, but this copy is incomplete."
+    return f"Sound: {checked}."
+
+
+def _caveats(result: DoctorResult, *, verified: bool) -> Iterator[str]:
+    """Yield what the check could not tell, and what is left for the owner to do."""
+    findings = result.findings
     if findings.is_behind and not findings.sound:
-        print("The doctor cannot see whether the other nodes have what is not caught up.")
+        yield "The doctor cannot see whether the other nodes have what is not caught up."
     elif findings.is_behind:
-        print(
+        yield (
             "What is not caught up is normal for a node that missed some writes. The doctor cannot"
             " see whether the other nodes have that data: start this node to let it catch up, and"
             " then check `garage-lite troubles`."
         )
     if result.open_losses and not result.has_other_copies:
-        print(
+        yield (
             "The node reports this loss, and keeps unreferenced blocks and the last complete"
             " backup, until you run `garage-lite loss accept`."
         )
     if not verified and result.facts["blockFiles"]:
-        print("The contents of the block files were not checked. Add --blocks to check them.")
+        yield "The contents of the block files were not checked. Add --blocks to check them."
 
 
 def _print_losses(result: DoctorResult) -> None:

@@ -8,10 +8,11 @@ import contextlib
 import hashlib
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
+from enum import Enum, auto
 from functools import partial
-from typing import Final, TextIO
+from typing import Any, Final, TextIO
 
 from garage_lite.cli import INTERRUPTED
 from garage_lite.cli.shell.connect import open_client
@@ -29,6 +30,7 @@ from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.disk.set_aside import SET_ASIDE
 from garage_lite.core.errors import ConfigError, GarageLiteError
 from garage_lite.core.model.file_paths import STATE_DIRECTORY
+from garage_lite.core.net.rpc.session import RpcClient
 from garage_lite.core.store.keyring.key_file import KeyFile, load_cluster_keys
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
@@ -169,44 +171,94 @@ async def _show_progress(exporter: Exporter, expected: int | None, output: _Outp
         await asyncio.sleep(_PROGRESS_SECONDS)
 
 
-async def _open_source(
-    context: Context, stack: contextlib.AsyncExitStack, output: _Output
-) -> ExportSource:
-    """Use the running node if it can be reached, and otherwise the disks of the stopped one."""
-    values, name = context.values, context.values["bucket"]
-    if values["from_backup"] is None and values["bandwidth"] is not None:
+class _SourceKind(Enum):
+    BACKUP = auto()
+    DISKS = auto()
+    """The disks of a stopped node, or rows that a node has set aside."""
+    REMOTE_NODE = auto()
+    LOCAL_NODE = auto()
+    """This machine's node if it can be reached, and otherwise its disks."""
+
+
+def _check_backup_options(values: Mapping[str, Any]) -> None:
+    """Raise CommandFailed if an option for reading a backup lacks another that it needs."""
+    if values["bandwidth"] is not None and values["from_backup"] is None:
         raise CommandFailed("--bandwidth needs --from-backup")
     if values["history"] and (values["to"] is None or values["all_versions"]):
         raise CommandFailed("--history needs --to, and cannot be combined with --all-versions")
-    if values["from_backup"] is not None:
-        return await _open_backup(context, stack, output)
-    if values["to"] is not None:
+    if values["to"] is not None and values["from_backup"] is None:
         raise CommandFailed("--to needs --from-backup")
-    use_disks = values["offline"] or values["metadata_dir"] is not None or bool(values["data_dir"])
-    use_disks = use_disks or values["cluster_key_file"] is not None
-    if use_disks and values["rpc_host"] is not None:
-        raise CommandFailed("--rpc-host cannot be combined with options that read the disks")
-    if values["metadata_dir"] is not None and (node_dir := _node_of(values["metadata_dir"])):
-        return await _open_set_aside(context, stack, output, node_dir)
-    is_remote = context.flags.rpc_host is not None and not use_disks
-    metadata_dir, data_dirs = ("", []) if is_remote else _node_directories(context)
-    if not is_remote:
-        await in_thread(_check_outside, values["dir"], [metadata_dir, *data_dirs])
-    if_running = "Stop it first, or omit the options that read the disks."
-    if not use_disks:
+
+
+def _source_kind(context: Context) -> _SourceKind:
+    """Return what the options ask to read. Raises CommandFailed if they contradict each other."""
+    values = context.values
+    _check_backup_options(values)
+    if values["from_backup"] is not None:
+        return _SourceKind.BACKUP
+    reads_disks = (
+        values["offline"]
+        or values["metadata_dir"] is not None
+        or values["data_dir"]
+        or values["cluster_key_file"] is not None
+    )
+    if reads_disks:
+        # Only the option is a contradiction. A host in the environment is ignored.
+        if values["rpc_host"] is not None:
+            raise CommandFailed("--rpc-host cannot be combined with options that read the disks")
+        return _SourceKind.DISKS
+    return _SourceKind.LOCAL_NODE if context.flags.rpc_host is None else _SourceKind.REMOTE_NODE
+
+
+async def _open_source(
+    context: Context, stack: contextlib.AsyncExitStack, output: _Output
+) -> ExportSource:
+    """Open the bucket where the options say. A node's disks are read only while it is stopped."""
+    values = context.values
+    kind = _source_kind(context)
+    if kind is _SourceKind.BACKUP:
+        return await _open_backup(context, stack, output)
+    if kind is _SourceKind.REMOTE_NODE:
+        client, node = await stack.enter_async_context(open_client(context))
+        return await _open_running_node(client, node, values["bucket"], output)
+    if values["metadata_dir"] is not None:
+        node_dir = _node_of(values["metadata_dir"])
+        if node_dir is not None:
+            return await _open_set_aside(context, stack, output, node_dir)
+
+    metadata_dir, data_dirs = _node_directories(context)
+    await in_thread(_check_outside, values["dir"], [metadata_dir, *data_dirs])
+    advice = "Stop it first, or omit the options that read the disks."
+    if kind is _SourceKind.LOCAL_NODE:
         try:
             client, node = await stack.enter_async_context(open_client(context))
         except (CommandFailed, GarageLiteError) as error:
-            if is_remote:
-                raise
-            if_running = f"It cannot be reached: {error}"
+            advice = f"It cannot be reached: {error}"
         else:
-            source = await OnlineSource.open(client, name)
-            output.source = {"kind": "node", "node": node}
-            output.line(f"Exporting {name} through the running node {node[:16]}.")
-            return source
+            return await _open_running_node(client, node, values["bucket"], output)
     if not await in_thread(_lock_metadata, metadata_dir, stack):
-        raise CommandFailed(f"a node is running on {metadata_dir}. {if_running}")
+        raise CommandFailed(f"a node is running on {metadata_dir}. {advice}")
+    return await _open_disks(context, stack, output, metadata_dir, data_dirs)
+
+
+async def _open_running_node(
+    client: RpcClient, node: str, name: str, output: _Output
+) -> ExportSource:
+    source = await OnlineSource.open(client, name)
+    output.source = {"kind": "node", "node": node}
+    output.line(f"Exporting {name} through the running node {node[:16]}.")
+    return source
+
+
+async def _open_disks(
+    context: Context,
+    stack: contextlib.AsyncExitStack,
+    output: _Output,
+    metadata_dir: str,
+    data_dirs: Sequence[str],
+) -> ExportSource:
+    """Read the directories of a stopped node. The caller holds the lock of its metadata."""
+    name = context.values["bucket"]
     output.source = {"kind": "disks", "metadataDir": metadata_dir}
     output.line(f"Exporting {name} from the disks of the stopped node in {metadata_dir}.")
     output.progress.show("Reading the metadata")

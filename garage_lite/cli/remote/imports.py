@@ -152,31 +152,20 @@ async def _show(
 
 
 async def status(context: Context, api: Api) -> None:
+    """List the imports, or follow, cancel or print the full list of one of them."""
     values = context.values
-    if values["list"] and (values["cancel"] or values["id"]):
-        raise CommandFailed("--list takes neither an id nor --cancel.")
-    if values["full"] and (values["list"] or values["cancel"] or context.json.is_wanted):
-        raise CommandFailed("--full can't be combined with --list, --cancel or --json.")
+    _check_status_options(context)
     jobs = await api.call(ops.ListImports())
     if values["list"]:
         context.json.show(jobs)
-        rows = [
-            (job["id"], format_time(job["startedAt"]), job["url"], _state(job), _progress(job))
-            for job in jobs
-        ]
-        print_table([("ID", "Started", "Source", "State", "Progress"), *rows])
-        return
-    jobs = [job for job in jobs if job["id"].startswith(values["id"] or "")]
-    if not jobs:
-        raise CommandFailed(f"This node has no {'such ' if values['id'] else ''}import.")
-    if values["id"] and jobs[1:]:
-        raise CommandFailed("Several imports have an id with that prefix.")
-    if values["cancel"] and jobs[0]["state"] != "running":
-        raise CommandFailed("That import is not running.")
+        return _print_jobs(jobs)
+    chosen = _choose_job(jobs, values["id"])
     if values["full"]:
-        return await _print_full_list(api, jobs[0]["id"])
+        return await _print_full_list(api, chosen["id"])
+    if values["cancel"] and chosen["state"] != "running":
+        raise CommandFailed("That import is not running.")
     operation = ops.CancelImport if values["cancel"] else ops.GetImport
-    job = await api.call(operation({"id": jobs[0]["id"]}))
+    job = await api.call(operation({"id": chosen["id"]}))
     _print_header(job)
     job = await _follow(api, job)
     context.json.show(job)
@@ -184,6 +173,36 @@ async def status(context: Context, api: Api) -> None:
         print("\nThe import was canceled. The objects already copied are kept.")
     else:
         _check_outcome(job)
+
+
+def _check_status_options(context: Context) -> None:
+    values = context.values
+    if values["list"] and (values["cancel"] or values["id"]):
+        raise CommandFailed("--list takes neither an id nor --cancel.")
+    if values["full"] and (values["list"] or values["cancel"] or context.json.is_wanted):
+        raise CommandFailed("--full can't be combined with --list, --cancel or --json.")
+
+
+def _choose_job(jobs: list[ImportSummary], id_prefix: str | None) -> ImportSummary:
+    """Return the one import whose id has the prefix. Without a prefix, return the first listed."""
+    if not id_prefix:
+        if not jobs:
+            raise CommandFailed("This node has no import.")
+        return jobs[0]
+    matching = [job for job in jobs if job["id"].startswith(id_prefix)]
+    if not matching:
+        raise CommandFailed("This node has no such import.")
+    if len(matching) > 1:
+        raise CommandFailed("Several imports have an id with that prefix.")
+    return matching[0]
+
+
+def _print_jobs(jobs: list[ImportSummary]) -> None:
+    rows = [
+        (job["id"], format_time(job["startedAt"]), job["url"], _state(job), _progress(job))
+        for job in jobs
+    ]
+    print_table([("ID", "Started", "Source", "State", "Progress"), *rows])
 
 
 async def _print_full_list(api: Api, id: str, offset: int | None = 0) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed
@@ -88,42 +88,75 @@ def _apply_hint(version: int) -> str:
     )
 
 
+class _RoleOptions(NamedTuple):
+    """The options of `layout assign` that describe a role."""
+
+    zone: str | None
+    capacity: int | None
+    is_gateway: bool
+    tags: list[str]
+
+
 async def assign(context: Context, api: Api) -> None:
+    """Stage a role for each named node, and the removal of the nodes that they replace."""
     values = context.values
     if values["gateway"] and values["capacity"] is not None:
         raise CommandFailed("Please specify only -c or -g")
-    size = _size(values["capacity"])
+    options = _RoleOptions(
+        zone=values["zone"],
+        capacity=_size(values["capacity"]),
+        is_gateway=values["gateway"],
+        tags=values["tag"],
+    )
     layout = await api.call(ops.GetClusterLayout({}))
     nodes = await _known_nodes(api, layout)
-    roles: list[NodeRoleChangeRequest] = [
+    changes: list[NodeRoleChangeRequest] = [
         {"id": match_node(nodes, pattern), "remove": True} for pattern in values["replace"]
     ]
     for pattern in values["node"]:
         node = match_node(nodes, pattern)
-        current = _effective_role(layout, node)
-        zone = values["zone"] or (current.get("zone") if current else None)
-        if zone is None:
-            raise CommandFailed("Please specify a zone with the -z flag")
-        if size is None and not values["gateway"] and current is None:
-            raise CommandFailed(
-                "Please specify a capacity with the -c flag, or set node explicitly as gateway"
-                " with -g"
-            )
-        kept = None if values["gateway"] or current is None else current.get("capacity")
-        roles.append(
-            {
-                "id": node,
-                "zone": zone,
-                "capacity": kept if size is None else size,
-                "tags": values["tag"] or (current and current.get("tags")) or [],
-            }
-        )
-    await api.call(ops.UpdateClusterLayout({"roles": roles}))
+        changes.append(_new_role(node, _effective_role(layout, node), options))
+    await api.call(ops.UpdateClusterLayout({"roles": changes}))
     print(f"Role changes are staged but not yet committed.\n{_HINT}")
+    _warn_about_zones(_zones_after(layout, changes))
+
+
+def _new_role(
+    node: str, current: LayoutNodeRole | NodeRoleChangeResponse | None, options: _RoleOptions
+) -> NodeRoleChangeRequest:
+    """Return a node's new role. What the options leave out stays as in its current role.
+
+    Raises CommandFailed if a node without a role gets no zone or no capacity.
+    """
+    zone = options.zone or None
+    node_tags = options.tags or []
+    if current is not None:
+        zone = zone or current.get("zone")
+        node_tags = node_tags or current.get("tags") or []
+    if zone is None:
+        raise CommandFailed("Please specify a zone with the -z flag")
+
+    if options.is_gateway:
+        size = None
+    elif options.capacity is not None:
+        size = options.capacity
+    elif current is not None:
+        size = current.get("capacity")
+    else:
+        raise CommandFailed(
+            "Please specify a capacity with the -c flag, or set node explicitly as gateway with -g"
+        )
+    return {"id": node, "zone": zone, "capacity": size, "tags": node_tags}
+
+
+def _zones_after(
+    layout: GetClusterLayoutResponse, changes: list[NodeRoleChangeRequest]
+) -> dict[str, str]:
+    """Return each node's zone once the staged changes and these are applied."""
     zones: dict[str, str | None] = {role["id"]: role["zone"] for role in layout["roles"]}
     zones |= {change["id"]: change.get("zone") for change in layout["stagedRoleChanges"]}
-    zones |= {change["id"]: change.get("zone") for change in roles}
-    _warn_about_zones({node: zone for node, zone in zones.items() if zone is not None})
+    zones |= {change["id"]: change.get("zone") for change in changes}
+    return {node: zone for node, zone in zones.items() if zone is not None}  # A removal has none.
 
 
 def _warn_about_zones(zones: dict[str, str]) -> None:

@@ -49,37 +49,51 @@ async def status(context: Context, api: Api) -> None:
     if context.json.is_wanted:
         return  # The result has the warnings too.
     staged = {c["id"] for c in layout["stagedRoleChanges"] if not c.get("remove")}
-    up = [node for node in cluster["nodes"] if node["isUp"]]
-    down = [
-        node
-        for node in cluster["nodes"]
-        if not node["isUp"] and (node.get("role") or _without_role(node, staged) != _NO_ROLE)
-    ]
-
-    print("==== HEALTHY NODES ====")
-    print_table([_COLUMNS, *(_healthy(node, staged) for node in up)])
-    if down:
-        print("\n==== FAILED NODES ====")
-        head: Row = ("ID", "Hostname", "Tags", "Zone", "Capacity", "Last seen")
-        print_table([head, *(_failed(node, staged) for node in down)])
-        if any(node.get("layoutWaitsFor") not in (None, "givingUp") for node in down):
-            print(
-                "\n"
-                "A layout change is waiting for nodes that are down. It goes on if they connect.\n"
-                "If they are permanently gone, `garage-lite layout history` shows how to continue."
-            )
-    for line in _warnings(cluster["nodes"]):
-        print_warning(line)
-    for node in up:
-        # on stderr: common in new clusters, where scripts count the lines with ids
-        if node.get("catchingUp"):
-            print(f"Node {short_id(node['id'])} is still receiving its copies.", file=sys.stderr)
+    _print_healthy_nodes(cluster["nodes"], staged)
+    _print_failed_nodes(cluster["nodes"], staged)
+    _print_node_warnings(cluster["nodes"])
     if troubles is not None:
         print_warnings(troubles)
         _print_troubles(troubles)
     print_drained(cluster)
     if print_staged_changes(layout):
         print("\nRun `garage-lite layout show` to check the proposed layout and apply it.\n")
+
+
+def _print_healthy_nodes(nodes: list[NodeResp], staged: set[str]) -> None:
+    print("==== HEALTHY NODES ====")
+    print_table([_COLUMNS, *(_healthy(node, staged) for node in nodes if node["isUp"])])
+
+
+def _has_failed(node: NodeResp, staged: set[str]) -> bool:
+    """Return whether a node is down although it has a role, is to get one, or is draining."""
+    if node["isUp"]:
+        return False
+    return bool(node.get("role")) or _without_role(node, staged) != _NO_ROLE
+
+
+def _print_failed_nodes(nodes: list[NodeResp], staged: set[str]) -> None:
+    failed = [node for node in nodes if _has_failed(node, staged)]
+    if not failed:
+        return
+    print("\n==== FAILED NODES ====")
+    head: Row = ("ID", "Hostname", "Tags", "Zone", "Capacity", "Last seen")
+    print_table([head, *(_failed(node, staged) for node in failed)])
+    if any(node.get("layoutWaitsFor") not in (None, "givingUp") for node in failed):
+        print(
+            "\n"
+            "A layout change is waiting for nodes that are down. It goes on if they connect.\n"
+            "If they are permanently gone, `garage-lite layout history` shows how to continue."
+        )
+
+
+def _print_node_warnings(nodes: list[NodeResp]) -> None:
+    for line in _warnings(nodes):
+        print_warning(line)
+    for node in nodes:
+        # This is common in new clusters, where scripts count the lines with ids on stdout.
+        if node["isUp"] and node.get("catchingUp"):
+            print(f"Node {short_id(node['id'])} is still receiving its copies.", file=sys.stderr)
 
 
 async def _troubles(api: Api) -> ListClusterTroublesResponse | None:
