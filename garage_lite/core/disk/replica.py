@@ -139,6 +139,8 @@ class Replica:
         """
         await self.store.room()
         if guard is not None:
+            # The guard may read rows that are not durable yet. If no write follows, the caller
+            # must still wait for them, or a crash could undo the reason for its response.
             try:
                 guard()
             except CallerError:
@@ -151,7 +153,7 @@ class Replica:
             changes, self.latest, now_ms, single_node=single_node, decided=decided, is_low=is_low
         )
         if not rows:
-            if any(self.durable.get(one.key) != self.latest.get(one.key) for one in changes):
+            if self._has_unsynced_rows(changes):
                 # Another caller has made the same change, but it is not durable yet.
                 await self.barrier()
             return
@@ -159,20 +161,45 @@ class Replica:
             self.active_ms = now_ms
         space = self.space
         if space is not None and space.limit is not None:
-            if not (deletes_only or decided or over_limit or space.fits(1)) and (
-                adds_content(rows) or adds_tombstones(rows, self.latest.get)
-            ):
+            is_exempt = deletes_only or decided or over_limit
+            if not is_exempt and not space.fits(1) and self._adds_to_usage(rows):
                 raise space.limit_error()
             space.deleted_count += _count_deleted(changes, rows, deletes_only or over_limit)
         rows += self.file_indexes.derive(rows)
-        reserve = _CONTROL if control else _DELETION if deletes_only else _NONE
+        if control:
+            reserve = _CONTROL
+        elif deletes_only:
+            reserve = _DELETION
+        else:
+            reserve = _NONE
         try:
             written: Awaitable[object] = self._commit(changes, rows, reserve, over_limit)
-            if is_low and single_node and (removed := removed_versions(rows)):
-                written = asyncio.gather(written, *self._drop(removed, now_ms))
+            if is_low and single_node:
+                written = self._drop_tombstones_after(written, rows, now_ms)
             await written
         except DiskFull as error:
             raise self._disk_error() from error
+
+    def _has_unsynced_rows(self, changes: Sequence[Change]) -> bool:
+        """Return whether a row that the changes name has a value that is not durable yet."""
+        return any(self.durable.get(one.key) != self.latest.get(one.key) for one in changes)
+
+    def _adds_to_usage(self, rows: Sequence[Row]) -> bool:
+        """Return whether the rows store content, or record deletions of things that don't exist."""
+        return adds_content(rows) or adds_tombstones(rows, self.latest.get)
+
+    def _drop_tombstones_after(
+        self, written: Awaitable[object], rows: Sequence[Row], now_ms: int
+    ) -> Awaitable[object]:
+        """Queue the removal of a write's tombstones, and return an awaitable for both records.
+
+        This saves space on a nearly full disk. It is safe only on a single node, where no other
+        replica has yet to learn that the versions were removed.
+        """
+        tombstones = removed_versions(rows)
+        if not tombstones:
+            return written
+        return asyncio.gather(written, *self._drop(tombstones, now_ms))
 
     async def preload_references(self, rows: Iterable[Change]) -> None:
         """Read the block references among the rows in key order, and let other tasks run too.

@@ -23,6 +23,7 @@ them. This module derives the changes of object versions, and triggers.py those 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.core.block.pack_index import location_rows
@@ -421,10 +422,10 @@ def _commit_version_data(batch: WriteBatch, key: bytes, version: ObjectVersion) 
 def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
     """Fill an empty batch with the rows for `changes`.
 
-    This handles nearly all PUTs and deletions. A write qualifies if each of its versions has no
-    parts, was not decided by Paxos, and either is the first version of its key or supersedes the
-    only existing one. Versions then need not be decoded or compared. The rows of their blocks must
-    be new. tests/core/table/test_apply_fast.py checks that both paths give the same result.
+    This handles nearly all PUTs and deletions without decoding whole versions. A write qualifies if
+    it has one version for each of some keys in one bucket. Each must be the first of its key or
+    supersede the only stored one, and the rows of its blocks must be new.
+    tests/core/table/test_apply_fast.py checks that both paths give the same result.
 
     Return False if the write does not qualify; the caller must then discard the batch's rows and
     counters. Raises StorageFailed.
@@ -432,59 +433,96 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
     bucket = BucketId(b"")
     seen_prefixes: set[bytes] = set()
     with_blocks: list[bytes] = []
-    inline_key = None
-    objects = total_bytes = 0
+    expected_inline_key = None
+    added_objects = added_bytes = 0
     for change in changes:
         if not isinstance(change, Update):
             return False
         key, value = change
-        table = key[TABLE_AT]
-        if key == inline_key:
-            batch.rows[key], inline_key = value, None
+        if key == expected_inline_key:
+            batch.rows[key] = value
+            expected_inline_key = None
             continue
-        if table != _OBJECT:
-            if table >= FIRST_LOCAL_TABLE:
-                _set_local(batch, key, value or None)
-            elif not _try_new_data_row(batch, key, value):
+        if key[TABLE_AT] >= FIRST_LOCAL_TABLE:
+            _set_local(batch, key, value or None)
+            continue
+        if key[TABLE_AT] != _OBJECT:
+            if not _try_new_data_row(batch, key, value):
                 return False
             continue
-        batch.rows[key] = value
-        prefix, bucket = key[OBJECT_PREFIX], bucket or BucketId(key[BUCKET_ID])
+
+        prefix = key[OBJECT_PREFIX]
+        bucket = bucket or BucketId(key[BUCKET_ID])
         if key[BUCKET_ID] != bucket or prefix in seen_prefixes:
             return False
         seen_prefixes.add(prefix)
-        kind, size, floor = decode_summary(value)
-        total_bytes += size
-        objects += kind is not _MARKER
+        batch.rows[key] = value
+        kind, size, supersedes = decode_summary(value)
+        added_bytes += size
         if kind is _INLINE:
-            inline_key = inline_row(bucket, timestamp_of(key).id)
+            added_objects += 1
+            expected_inline_key = inline_row(bucket, timestamp_of(key).id)
         elif kind is _BLOCKS:
+            added_objects += 1
             with_blocks.append(key)
         elif kind is not _MARKER:
-            return False
-        elif floor is _ALL:
+            return False  # It has parts, is removed, replaces another or was decided by Paxos.
+        elif supersedes is _ALL:
             batch.queue_tombstone(key)
-        if existing := batch.view.with_prefix(prefix, 2):
-            if kind is _BLOCKS and not batch.single_node:
-                return False  # It may still be aborted, and then supersedes nothing.
-            old_key, old_value = existing[0]
-            kind, size, old_floor = decode_summary(old_value)
-            is_older = old_key > key and old_key[TRAILING_ID] != key[TRAILING_ID]
-            # A version that supersedes nothing has an id, and stays.
-            is_superseded = floor is _ALL and is_older and old_floor is not _NONE
-            if len(existing) > 1 or kind is None or not is_superseded:
+
+        if stored := batch.view.with_prefix(prefix, 2):
+            old = _superseded_version(stored, key, kind, supersedes, single_node=batch.single_node)
+            if old is None:
                 return False
-            if may_have_thumbnail(old_value):
-                return False
-            batch.drop_data(bucket, kind, old_key)
-            batch.rows[old_key] = None
-            objects -= kind is not _MARKER
-            total_bytes -= size
+            batch.drop_data(bucket, old.kind, old.key)
+            batch.rows[old.key] = None
+            added_bytes -= old.size
+            if old.kind is not _MARKER:
+                added_objects -= 1
+
     for key in with_blocks:
         if not _try_mark_done(batch, bucket, key):
             return False
-    _count_objects(batch, bucket, objects, total_bytes)
+    _count_objects(batch, bucket, added_objects, added_bytes)
     return True
+
+
+@dataclass(slots=True)
+class _StoredVersion:
+    key: bytes
+    kind: VersionKind
+    size: int
+
+
+def _superseded_version(
+    stored: Sequence[tuple[bytes, bytes]],
+    new_key: bytes,
+    new_kind: VersionKind,
+    supersedes: Supersedes,
+    *,
+    single_node: bool,
+) -> _StoredVersion | None:
+    """Return an object's only stored version if a new one allows its removal, with all its data.
+
+    `stored` has the object's first one or two rows. None leaves the decision to the full path.
+    """
+    if new_kind is _BLOCKS and not single_node:
+        return None  # The new version may still be aborted, and then supersedes nothing.
+    old_key, old_value = stored[0]
+    old_kind, old_size, old_supersedes = decode_summary(old_value)
+    if len(stored) > 1 or supersedes is not _ALL:
+        return None
+    if old_kind is None:
+        return None  # It is removed, replaces another or was decided by Paxos.
+    is_older = old_key > new_key  # Newer versions sort first.
+    shares_data = old_key[TRAILING_ID] == new_key[TRAILING_ID]
+    if not is_older or shares_data:
+        return None
+    if old_supersedes is _NONE:
+        return None  # A version that supersedes nothing has a version id, and stays.
+    if may_have_thumbnail(old_value):
+        return None  # Only the full path deletes thumbnails.
+    return _StoredVersion(old_key, old_kind, old_size)
 
 
 def _count_objects(batch: WriteBatch, bucket: BucketId, objects: int, total_bytes: int) -> None:

@@ -78,6 +78,7 @@ class PreconditionKind(IntEnum):
     not know Object Lock rejects the request."""
 
 
+_BUCKET_KINDS: Final = (PreconditionKind.BUCKET_EXISTS, PreconditionKind.NOT_IN_DELETION_PHASE)
 _NOT_COMMITTED_KINDS: Final = (
     PreconditionKind.NOT_DONE,
     PreconditionKind.NOT_COMPLETED,
@@ -127,32 +128,21 @@ def is_undecided(key: bytes, view: View) -> bool:
 
 
 def _check_row(check: Precondition, row: bytes | None, single_node: bool) -> None:
-    kind, key = check.kind, check.key
-    if kind in (PreconditionKind.BUCKET_EXISTS, PreconditionKind.NOT_IN_DELETION_PHASE):
-        bucket = _bucket(BucketId(rest_of(key)), row) if row else None
-        if (bucket is None and single_node) or (bucket and bucket.deleted):
+    """Raise the error of a precondition on a single row, unless `row` satisfies it."""
+    # In a cluster, a missing row proves nothing, because it may not have arrived here yet.
+    is_gone = row is None and single_node
+    if check.kind in _BUCKET_KINDS:
+        if row:
+            _check_bucket(check, _bucket(BucketId(rest_of(check.key)), row))
+        elif single_node:
             raise NoSuchBucket
-        if bucket and bucket.deletion_attempts:
-            _check_closing(check, bucket)
-    elif kind is PreconditionKind.NOT_ABORTED:
-        if (row is None and single_node) or (row and Pending.decode(row).state in _ABORTED_STATES):
+    elif check.kind is PreconditionKind.NOT_ABORTED:
+        if is_gone or (row and Pending.decode(row).state in _ABORTED_STATES):
             raise Unavailable("this upload took too long and was aborted")
-    elif kind is PreconditionKind.NOT_DONE:
+    elif check.kind is PreconditionKind.NOT_DONE:
         if row and Pending.decode(row).state is PendingState.DONE:
             raise OperationAborted
-    elif kind is PreconditionKind.UPLOAD_OPEN:
-        if (row is None and single_node) or (
-            row and Upload.decode(row).state is not UploadState.OPEN
-        ):
-            raise NoSuchUpload
-    elif kind is PreconditionKind.COMPLETABLE:
-        if (row is None and single_node) or (
-            row and not _completable(Upload.decode(row), check.value)
-        ):
-            raise NoSuchUpload
-    elif (row is None and single_node) or (
-        row and Upload.decode(row).state is UploadState.COMPLETED
-    ):
+    elif is_gone or (row and not _upload_satisfies(check, Upload.decode(row))):
         raise NoSuchUpload
 
 
@@ -178,19 +168,31 @@ def _bucket(bucket: BucketId, row: bytes) -> Bucket:
     return Bucket.decode(bucket, row)
 
 
-def _check_closing(check: Precondition, bucket: Bucket) -> None:
+def _check_bucket(check: Precondition, bucket: Bucket) -> None:
+    """Raise the error of BUCKET_EXISTS or NOT_IN_DELETION_PHASE, unless the bucket satisfies it."""
+    if bucket.deleted:
+        raise NoSuchBucket
+    if not bucket.deletion_attempts:
+        return
     if check.kind is PreconditionKind.BUCKET_EXISTS:
         if bucket.active_deletions:
             raise BucketClosing
         return
-    attempt, states = check.value[:DELETION_ID_BYTES], check.value[DELETION_ID_BYTES:]
-    if any(name == attempt and state in states for name, state in bucket.deletion_attempts):
-        raise OperationAborted
+    checked_attempt = check.value[:DELETION_ID_BYTES]
+    forbidden_phases = check.value[DELETION_ID_BYTES:]
+    for attempt, phase in bucket.deletion_attempts:
+        if attempt == checked_attempt and phase in forbidden_phases:
+            raise OperationAborted
 
 
-def _completable(upload: Upload, stamp: bytes) -> bool:
-    if upload.completed is not None and upload.state is UploadState.COMPLETED:
-        return upload.completed.timestamp.text.encode() == stamp
+def _upload_satisfies(check: Precondition, upload: Upload) -> bool:
+    """Return whether an upload satisfies NOT_COMPLETED, COMPLETABLE or UPLOAD_OPEN."""
+    is_completed = upload.state is UploadState.COMPLETED
+    if check.kind is PreconditionKind.NOT_COMPLETED:
+        return not is_completed
+    if check.kind is PreconditionKind.COMPLETABLE and is_completed and upload.completed is not None:
+        # Only the version that has completed the upload may be written again.
+        return upload.completed.timestamp.text.encode() == check.value
     return upload.state is UploadState.OPEN
 
 
