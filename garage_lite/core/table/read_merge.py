@@ -107,35 +107,52 @@ def merge_responses(
     shortest response ends, because a replica may know of later rows that did not fit in its
     response.
     """
-    cut = start is not None
-    start = start or b""
     first, *others = responses.values()
     inline = dict(row for response in responses.values() for row in response.inline)
-    if all(other.agrees_with(first) for other in others):
-        rows = _drop_superseded(dict(first.rows), start)
-        undecided = _undecided((first,), first.rows, None)
-        undecided = frozenset(key for key in undecided if not _in_gap(key, first.gaps))
-        acceptors = _acceptors(responses, undecided)
-        return MergedRead(rows, first.covered_to, {}, undecided, inline, first.gaps, acceptors)
-    bounds = [
-        response.covered_to for response in responses.values() if response.covered_to is not None
-    ]
-    least = min(bounds, default=None)
-    gaps = _gaps(responses.values(), least)
+    if not all(other.agrees_with(first) for other in others):
+        return _merge_differing(responses, start, inline)
+    # This is the usual case: no row needs a merge, and no replica needs a repair.
+    rows = _drop_superseded(dict(first.rows), start or b"")
+    undecided = _outside_gaps(_undecided((first,), first.rows, None), first.gaps)
+    acceptors = _acceptors(responses, undecided)
+    return MergedRead(rows, first.covered_to, {}, undecided, inline, first.gaps, acceptors)
+
+
+def _merge_differing(
+    responses: Mapping[Name, ReadResponse], start: bytes | None, inline: Mapping[bytes, bytes]
+) -> MergedRead[Name]:
+    """Merge responses row by row, and list the rows that each replica lacks."""
+    ends = [one.covered_to for one in responses.values() if one.covered_to is not None]
+    covered_to = min(ends, default=None)
+    gaps = _gaps(responses.values(), covered_to)
+    # A range keeps only the keys for which every replica has answered. Other reads keep all rows.
+    is_range = start is not None
+    last_key = covered_to if is_range else None
+    rows = _merged_rows(responses.values(), last_key, gaps if is_range else ())
+    undecided = _outside_gaps(_undecided(responses.values(), rows, last_key), gaps)
+    _drop_superseded(rows, start or b"")
+    _remove_stray_tombstones(rows, responses.values())
+    lacking = {}
+    for name, response in responses.items():
+        if missing := _missing_rows(response, rows):
+            lacking[name] = missing
+    acceptors = _acceptors(responses, undecided)
+    return MergedRead(rows, covered_to, lacking, undecided, inline, gaps, acceptors)
+
+
+def _merged_rows(
+    responses: Iterable[ReadResponse], last_key: bytes | None, gaps: Sequence[SkippedRange]
+) -> dict[bytes, bytes]:
+    """Return the merged value of each row that is neither after `last_key` nor in a gap."""
     merged: dict[bytes, bytes] = {}
-    for response in responses.values():
+    for response in responses:
         for key, value in response.rows.items():
-            if cut and ((least is not None and key > least) or _in_gap(key, gaps)):
+            if last_key is not None and key > last_key:
+                continue
+            if gaps and _in_gap(key, gaps):
                 continue
             merged[key] = merge_rows(key, merged.get(key), value)
-    undecided = _undecided(responses.values(), merged, least if cut else None)
-    undecided = frozenset(key for key in undecided if not _in_gap(key, gaps))
-    _drop_superseded(merged, start)
-    _remove_stray_tombstones(merged, responses.values())
-    lacking = {name: _missing_rows(response, merged) for name, response in responses.items()}
-    lacking = {name: rows for name, rows in lacking.items() if rows}
-    acceptors = _acceptors(responses, undecided)
-    return MergedRead(merged, least, lacking, undecided, inline, gaps, acceptors)
+    return merged
 
 
 def _gaps(responses: Iterable[ReadResponse], least: bytes | None) -> tuple[SkippedRange, ...]:
@@ -152,6 +169,12 @@ def _gaps(responses: Iterable[ReadResponse], least: bytes | None) -> tuple[Skipp
 def _in_gap(key: bytes, gaps: Sequence[SkippedRange]) -> bool:
     before = bisect_left(gaps, (key,))
     return before > 0 and gaps[before - 1].contains(key)
+
+
+def _outside_gaps(keys: frozenset[bytes], gaps: Sequence[SkippedRange]) -> frozenset[bytes]:
+    if not keys:
+        return keys
+    return frozenset(key for key in keys if not _in_gap(key, gaps))
 
 
 def _undecided(
@@ -238,21 +261,30 @@ def inline_rows(rows: Mapping[bytes, bytes]) -> Iterator[bytes]:
                 yield inline_row(bucket_of(key), version.id)
 
 
-def rows_of_version(row: Update) -> tuple[bytes, bytes]:
+class CompanionRange(NamedTuple):
+    """The keys of the rows that must accompany a version in a read repair."""
+
+    start: bytes
+    end: bytes
+    is_inline: bool
+    """Whether the range is the one inline row `start`. Otherwise it has part lists."""
+
+
+def rows_of_version(row: Update) -> CompanionRange | None:
     """Return the key range of the rows that must accompany an object row.
 
-    These are its inline data or its part lists. If it has neither, return two empty keys.
+    These are its inline data or its part lists. If it has neither, return None.
     """
     if row.key[TABLE_AT] == Table.OBJECT:
         version = ObjectVersion.decode(timestamp_of(row.key), row.value)
         bucket = bucket_of(row.key)
         if version.kind is VersionKind.INLINE and not version.removed:
             inline = inline_row(bucket, version.id)
-            return inline, inline + b"\x00"
+            return CompanionRange(inline, inline + b"\x00", is_inline=True)
         if version.kind is VersionKind.MULTIPART and not version.removed:
             lists = part_lists_prefix(bucket, version.id, version.part_lists_name)
-            return lists, after_prefix(lists)
-    return b"", b""
+            return CompanionRange(lists, after_prefix(lists), is_inline=False)
+    return None
 
 
 def rows_that_remove(key: bytes, rows: Mapping[bytes, bytes]) -> list[Update]:

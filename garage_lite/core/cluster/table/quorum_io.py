@@ -43,6 +43,7 @@ from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.listing.summary import without_disputed
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.read_merge import (
+    CompanionRange,
     MergedRead,
     ReadResponse,
     merge_responses,
@@ -360,32 +361,68 @@ class QuorumRows:
 
         A version is omitted if no replica has those rows any more.
         """
-        ranges = {row.key: rows_of_version(row) for row in rows}
-        found: dict[bytes, list[Update]] = {key: [] for key in ranges if not ranges[key][0]}
-        sent = dict(row for response in responses.values() for row in response.inline)
-        found |= {key: [Update(row, sent[row])] for key, (row, _) in ranges.items() if row in sent}
-
-        async def held(node: NodeId, op: ReadOp, *arguments: Any) -> dict[bytes, bytes]:
-            response = await self.read_responses(lookup, NodeSet(0, (node,), 1), op, *arguments)
-            return response[node].rows
-
-        async def fetch_list(node: NodeId, key: bytes) -> None:
-            if lists := await held(node, ReadOp.RANGE, *ranges[key], _COMPANION_ROWS_MAX):
-                found[key] = [Update(*each) for each in lists.items()]
-
+        received_inline = dict(row for response in responses.values() for row in response.inline)
+        companions: dict[bytes, list[Update]] = {}
+        to_fetch: dict[bytes, CompanionRange] = {}
+        for row in rows:
+            wanted = rows_of_version(row)
+            if wanted is None:
+                companions[row.key] = []
+            elif wanted.start in received_inline:
+                companions[row.key] = [Update(wanted.start, received_inline[wanted.start])]
+            else:
+                to_fetch[row.key] = wanted
+        # A replica may have removed a version since it returned it. The next one is asked then.
         for node, response in responses.items():
-            missing = [key for key in ranges if key not in found and key in response.rows]
-            inline = [key for key in missing if table_of(ranges[key][0]) == Table.INLINE]
-            for at in range(0, len(inline), _INLINE_AT_ONCE):
-                some = {key: ranges[key][0] for key in inline[at : at + _INLINE_AT_ONCE]}
-                got = await held(node, ReadOp.GET, list(some.values()))
-                found.update({k: [Update(row, got[row])] for k, row in some.items() if row in got})
-            listed = [key for key in missing if table_of(ranges[key][0]) != Table.INLINE]
-            for at in range(0, len(listed), _LISTS_AT_ONCE):
-                await asyncio.gather(
-                    *(fetch_list(node, k) for k in listed[at : at + _LISTS_AT_ONCE])
-                )
-        return {row.key: [row, *found[row.key]] for row in rows if row.key in found}
+            from_node = {
+                key: wanted
+                for key, wanted in to_fetch.items()
+                if key in response.rows and key not in companions
+            }
+            companions |= await self._fetch_inline_rows(lookup, node, from_node)
+            companions |= await self._fetch_part_lists(lookup, node, from_node)
+        return {row.key: [row, *companions[row.key]] for row in rows if row.key in companions}
+
+    async def _fetch_inline_rows(
+        self, lookup: Lookup, node: NodeId, ranges: Mapping[bytes, CompanionRange]
+    ) -> dict[bytes, list[Update]]:
+        """Return the inline rows in `ranges` that a replica has, by the key of their version."""
+        versions = [key for key, wanted in ranges.items() if wanted.is_inline]
+        fetched = {}
+        for at in range(0, len(versions), _INLINE_AT_ONCE):
+            batch = versions[at : at + _INLINE_AT_ONCE]
+            inline_keys = [ranges[key].start for key in batch]
+            rows = await self._rows_at(lookup, node, ReadOp.GET, inline_keys)
+            for key, inline_key in zip(batch, inline_keys, strict=True):
+                if inline_key in rows:
+                    fetched[key] = [Update(inline_key, rows[inline_key])]
+        return fetched
+
+    async def _fetch_part_lists(
+        self, lookup: Lookup, node: NodeId, ranges: Mapping[bytes, CompanionRange]
+    ) -> dict[bytes, list[Update]]:
+        """Return the part lists in `ranges` that a replica has, by the key of their version."""
+        versions = [key for key, wanted in ranges.items() if not wanted.is_inline]
+        fetched = {}
+
+        async def fetch(key: bytes) -> None:
+            wanted = ranges[key]
+            rows = await self._rows_at(
+                lookup, node, ReadOp.RANGE, wanted.start, wanted.end, _COMPANION_ROWS_MAX
+            )
+            if rows:
+                fetched[key] = [Update(*row) for row in rows.items()]
+
+        for at in range(0, len(versions), _LISTS_AT_ONCE):
+            await asyncio.gather(*map(fetch, versions[at : at + _LISTS_AT_ONCE]))
+        return fetched
+
+    async def _rows_at(
+        self, lookup: Lookup, node: NodeId, op: ReadOp, *arguments: Any
+    ) -> dict[bytes, bytes]:
+        """Return the rows of a read that asks only one replica."""
+        responses = await self.read_responses(lookup, NodeSet(0, (node,), 1), op, *arguments)
+        return responses[node].rows
 
 
 async def _race_with_offer(offer: asyncio.Task[bool], write: Coroutine[Any, Any, None]) -> None:
