@@ -16,7 +16,7 @@ two steps is unambiguous.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -106,6 +106,33 @@ def any_removed(
     apart from those that were emptied first."""
     used = {id for id, entry in before.items() if entry.path and entry.created} - set(emptied)
     return not used <= {decision.id for decision in decisions}
+
+
+def still_emptied(decisions: Sequence[IdentifiedDirectory], emptied: Set[bytes]) -> Set[bytes]:
+    """Return the ids of the emptied directories that stay out of use.
+
+    If no other directory is configured to take data, those that are present are used again.
+    """
+    writable = [each for each in decisions if not each.directory.read_only]
+    if any(each.id not in emptied for each in writable):
+        return emptied
+    return emptied - {each.id for each in writable if each.absence is None}
+
+
+def check_any_present(
+    decisions: Sequence[IdentifiedDirectory],
+    emptied: Collection[bytes],
+    hung_paths: Collection[str],
+) -> None:
+    """Raise DataDirError if all directories are absent, since the configuration may be wrong.
+
+    A disk that hangs is not absent. If possible, the error names a directory that is not emptied.
+    """
+    for each in decisions:
+        if each.absence is None or each.directory.path in hung_paths:
+            return
+    in_use = (each for each in decisions if each.id not in emptied)
+    raise DataDirError(str(next(in_use, decisions[0]).absence))
 
 
 def mark_created(remembered: Mapping[bytes, KnownDirectory]) -> dict[bytes, KnownDirectory]:

@@ -25,6 +25,7 @@ from garage_lite.core.block.markers import (
     KnownDirectory,
     PathState,
     any_removed,
+    check_any_present,
     decode_remembered,
     encode_remembered,
     identify_directories,
@@ -35,6 +36,7 @@ from garage_lite.core.block.markers import (
     marker_text,
     readable_id,
     remember,
+    still_emptied,
     with_packs,
 )
 from garage_lite.core.block.pack_format import FOLDER
@@ -314,50 +316,77 @@ async def open_directories(
     A known directory that is absent, unreadable or hung stays closed until its disk is back. It is
     an error if all of them are absent, which is as likely to be a mistake in the configuration. An
     emptied directory is used again if no other is configured to take data.
-
-    The decisions are made durable first, then the markers are written, and then the directories are
-    recorded as created. After a crash between these steps, the next startup completes them.
     """
-    files, survey = disks.files, survey or DirectorySurvey()
-    wanted = [DataDirectory(d.path.rstrip("/") or "/", d.capacity, d.read_only) for d in wanted]
+    files = disks.files
+    survey = survey or DirectorySurvey()
+    wanted = [replace(each, path=each.path.rstrip("/") or "/") for each in wanted]
     before = decode_remembered(state.get(REMEMBERED))
-    emptied = _emptied(disks, before)
-    found = await _find(files, wanted, survey)
+    emptied_before = _emptied(disks, before)
+    path_states = await _find(files, wanted, survey)
+
     new_id = partial(entropy.token, ID_BYTES)
-    decisions = identify_directories(wanted, found, before, new_id, emptied)
-    if all(each.id in emptied or each.directory.read_only for each in decisions):
-        emptied -= {each.id for each in decisions if not (each.directory.read_only or each.absence)}
-    needed = [each for each in decisions if each.id not in emptied]
-    if all(d.absence and d.directory.path not in survey.hung for d in decisions):
-        raise DataDirError(str((needed or decisions)[0].absence))
-    for each, here in zip(decisions, found, strict=True):
+    decisions = identify_directories(wanted, path_states, before, new_id, emptied_before)
+    emptied = still_emptied(decisions, emptied_before)
+    check_any_present(decisions, emptied, survey.hung)
+    for each, here in zip(decisions, path_states, strict=True):
+        # With an empty marker file, the operator has accepted the directory as it is.
         if each.new and here.marker is None:
             require_mounted(files, each.directory.path)
-    now = remember(decisions, before)
-    if is_removed := any_removed(decisions, before, emptied):
-        await state.set(BLOCKS_LOST, b"\x01")
-    if is_removed or any(each.new for each in decisions):  # After a restore, all are new.
-        walk = BlockWalk.decode(state.get(WALK_STATE))
-        await state.set(WALK_STATE, walk._replace(after=b"").encode())
-    if now != before:
-        await state.set(REMEMBERED, encode_remembered(now))
-    for each in decisions:
-        if each.new:
-            _with_advice(each.directory.path, "written to", partial(_create, files, each, node))
-    if mark_created(now) != now:
-        await state.set(REMEMBERED, encode_remembered(mark_created(now)))
+
+    # This comes first, because the next start sees no change once the directories are recorded.
+    await _request_block_checks(state, decisions, before, emptied)
+    await _record_and_create(files, state, decisions, before, node)
     placement = await _update_placement(decisions, emptied, state)
+
     directories = [BlockDirectory(disks, d.id, d.directory, reserve_bytes) for d in decisions]
     for directory in directories:
         if directory.id in emptied:
             log.warning(_EMPTIED, directory.path, directory.path, MARKER_NAME)
-        elif directory.is_emptied:
+        elif directory.is_emptied:  # It is used again.
             directory.disk.note(DiskEvent.EMPTYING_STOPPED)
     await asyncio.gather(*(_open_at_start(each, survey) for each in directories))
-    for each in needed:
-        if each.absence is not None:
+    for each in decisions:
+        if each.absence is not None and each.id not in emptied:
             log.warning("The node starts without a data directory: %s", each.absence)
     return directories, placement
+
+
+async def _request_block_checks(
+    state: SmallState,
+    decisions: Sequence[IdentifiedDirectory],
+    before: Mapping[bytes, KnownDirectory],
+    emptied: Collection[bytes],
+) -> None:
+    """Have the workers look for every referenced block if a directory was removed or is new."""
+    may_have_lost_blocks = any_removed(decisions, before, emptied)
+    if may_have_lost_blocks:
+        await state.set(BLOCKS_LOST, b"\x01")
+    if may_have_lost_blocks or any(each.new for each in decisions):  # After a restore, all are new.
+        walk = BlockWalk.decode(state.get(WALK_STATE))
+        await state.set(WALK_STATE, walk._replace(after=b"").encode())
+
+
+async def _record_and_create(
+    files: Files,
+    state: SmallState,
+    decisions: Sequence[IdentifiedDirectory],
+    before: Mapping[bytes, KnownDirectory],
+    node: str,
+) -> None:
+    """Record which directories the node uses, and create the new ones.
+
+    The decisions are made durable first, then the markers are written, and then the directories are
+    recorded as created. After a crash between these steps, the next startup completes them.
+    """
+    planned = remember(decisions, before)
+    if planned != before:
+        await state.set(REMEMBERED, encode_remembered(planned))
+    for each in decisions:
+        if each.new:
+            _with_advice(each.directory.path, "written to", partial(_create, files, each, node))
+    created = mark_created(planned)
+    if created != planned:
+        await state.set(REMEMBERED, encode_remembered(created))
 
 
 def _emptied(disks: Disks, remembered: Iterable[bytes]) -> set[bytes]:
