@@ -85,6 +85,14 @@ class _Read(NamedTuple):
     error: NodeError | None = None
 
 
+class _PackFile(NamedTuple):
+    size: int | None
+    """The file's length, or None if there is no file."""
+    occupied: int
+    """The bytes that it takes on the disk."""
+    directory: BlockDirectory
+
+
 @dataclass(slots=True)
 class _Live:
     """The totals of a pack's live records."""
@@ -272,44 +280,69 @@ class PackCompaction:
         for records in self._index.records(pack):
             live.add(records)
             yield
-        size, occupied, directory = await self._run(pack, partial(self._measure, pack))
-        while size is None and (
-            await self._lookup.find(pack) or (live.count and await self._lookup.use_stale(pack))
-        ):
-            size, occupied, directory = await self._run(pack, partial(self._measure, pack))
-        is_due = merge or self._is_due(size or 0, occupied, live)
+        file = await self._find_file(pack, has_live_records=live.count > 0)
+        is_due = merge or self._is_due(file.size or 0, file.occupied, live)
         self.small.pop(pack, None)
+
         if open_pack is not None:
-            if is_due or size is None:
+            # Only a sealed pack is compacted. Sealing it requests another compaction.
+            if is_due or file.size is None:
                 await self.retire([open_pack])
-        elif size is None:
+        elif file.size is None:
             async for _ in self._forget(pack):
                 yield
-        elif size > (state := self._index.state(pack)).indexed or not state.sealed:
-            self._rescan.scan_again([pack])  # it was replaced by a longer copy
+        elif not self._is_fully_indexed(pack, file.size):
+            # A longer copy has replaced it, whose further records must not be taken for garbage.
+            self._rescan.scan_again([pack])
         elif is_due:
-            async for _ in self._reclaim(pack, size, live, directory, merge):
+            async for _ in self._reclaim(pack, file.size, live, file.directory, merge):
                 yield
             if self._must_stop(pack):
-                return
-        elif is_small(size, live.count, self._packs.appender.pack_bytes):
-            self.small[pack] = directory
+                return  # The request stays, because the work may be incomplete.
+        elif is_small(file.size, live.count, self._packs.appender.pack_bytes):
+            self.small[pack] = file.directory
+
         if request is None and not is_due:
             return
         if open_pack is None:
             # Otherwise a power cut could undo the holes, and leave no request to punch them again.
             await self._run(pack, partial(self._io.sync, pack))
-        await self._packs.run(self._workspaces[directory].publish, directory)
+        await self._packs.run(self._workspaces[file.directory].publish, file.directory)
         if request is not None:
-            row = garbage_row(pack)
-            await self._index.update(
-                lambda: [Removal(row)] if self._index.latest(row) == request else []
-            )
+            await self._remove_request(pack, request)
 
-    def _measure(self, pack: bytes) -> tuple[int | None, int, BlockDirectory]:
-        return self._io.size(pack), self._io.occupied(pack), self._io.directory_of(pack)
+    async def _find_file(self, pack: bytes, *, has_live_records: bool) -> _PackFile:
+        """Measure a pack's file, and search all directories before it is reported as missing.
+
+        If a pack with live records has vanished after a move, its old file is used again.
+        """
+        while True:
+            file = await self._run(pack, partial(self._measure, pack))
+            if file.size is not None:
+                return file
+            is_found = await self._lookup.find(pack) is not None
+            if not is_found and has_live_records:
+                is_found = await self._lookup.use_stale(pack)
+            if not is_found:
+                return file
+
+    def _measure(self, pack: bytes) -> _PackFile:
+        return _PackFile(self._io.size(pack), self._io.occupied(pack), self._io.directory_of(pack))
+
+    def _is_fully_indexed(self, pack: bytes, size: int) -> bool:
+        """Return whether a pack is sealed, and the index covers all `size` bytes of its file."""
+        state = self._index.state(pack)
+        return state.sealed and size <= state.indexed
+
+    async def _remove_request(self, pack: bytes, request: bytes) -> None:
+        """Remove a request for compaction, unless a newer one has replaced it."""
+        row = garbage_row(pack)
+        await self._index.update(
+            lambda: [Removal(row)] if self._index.latest(row) == request else []
+        )
 
     def _is_due(self, size: int, occupied: int, live: _Live) -> bool:
+        """Return whether a pack has enough garbage or holes to be worth compacting."""
         if self.is_full and has_spare_pages(occupied, live.page_bytes):
             return True
         return is_wasteful(occupied, live.size) or is_sparse(size, live.size)

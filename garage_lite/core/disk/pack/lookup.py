@@ -8,8 +8,9 @@ not responding is never reported as absent.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
@@ -21,8 +22,21 @@ from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.block.jobs import storage_error
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import DiskUnavailable, StorageFailed
+from garage_lite.core.ids import BlockHash
 
 T = TypeVar("T")
+
+
+@dataclass(slots=True)
+class CheckedRecords:
+    """What the disks have answered about some records."""
+
+    present: set[BlockHash] = field(default_factory=set)
+    """The blocks whose record exists, except those of which a read has failed."""
+    missing: dict[PackRecord, BlockDirectory] = field(default_factory=dict)
+    """The records whose pack is missing or too short, each with the directory that was asked."""
+    skipped: list[BlockHash] = field(default_factory=list)
+    """The blocks whose disk is unavailable or slow."""
 
 
 class PackLookup:
@@ -73,6 +87,40 @@ class PackLookup:
         for record in records:
             found[self._io.directory_of(record.location.pack)].append(record)
         return found
+
+    async def check_records(
+        self, records: Iterable[PackRecord], *, may_skip: bool
+    ) -> CheckedRecords:
+        """Ask each disk whether its packs are long enough to hold these records.
+
+        Without `may_skip`, a slow disk is awaited, and an unavailable one raises DiskUnavailable.
+        """
+        checked = CheckedRecords()
+        for directory, expected in self.by_directory(records).items():
+            job = partial(self._blocks_within_packs, directory, expected)
+            try:
+                on_disk = await self._context.look(job, directory, wait_if_slow=not may_skip)
+            except DiskUnavailable:
+                if not may_skip:
+                    raise
+                checked.skipped += [record.block for record in expected]
+                continue
+            for record in expected:
+                if record.block not in on_disk:
+                    checked.missing[record] = directory
+                elif record.block not in self._context.unreadable:
+                    checked.present.add(record.block)
+        return checked
+
+    def _blocks_within_packs(
+        self, directory: BlockDirectory, records: Sequence[PackRecord]
+    ) -> set[BlockHash]:
+        """Return the blocks whose records end within their packs. It runs on the disk's thread."""
+        packs = dict.fromkeys(at.pack for _, at in records)
+        sizes = {pack: self._io.size_in(pack, directory) or 0 for pack in packs}
+        if any(sizes[at.pack] < at.end for _, at in records):
+            directory.check_mounted()  # The packs of an unmounted disk only seem to be missing.
+        return {block for block, at in records if self._io.note_size(at, directory, sizes[at.pack])}
 
     async def read_stale(self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T | None:
         """Return the result of `read` for the old file of a moved pack, if that has a good copy."""

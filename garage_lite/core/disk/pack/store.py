@@ -46,7 +46,7 @@ from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.disk.pack.compaction import PackCompaction, move_records
 from garage_lite.core.disk.pack.index import PackIndex, set_location
-from garage_lite.core.disk.pack.lookup import PackLookup
+from garage_lite.core.disk.pack.lookup import CheckedRecords, PackLookup
 from garage_lite.core.disk.pack.pins import PackPins
 from garage_lite.core.disk.pack.rescan import PackRescan
 from garage_lite.core.disk.pack.writes import FileWriter, Packs, PackWrite
@@ -339,48 +339,40 @@ class PackedBlocks:
         Blocks that may be on an unavailable disk raise DiskUnavailable. With `unknown`, they are
         added to it instead, and so are those on a slow disk.
         """
-        waits, io = unknown is None, self._pack_io
-        known = [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
-        known = [each for each in known if not each.location.quarantined]
-        left, gone = dict.fromkeys(blocks), dict[BlockHash, tuple[Location, BlockDirectory]]()
-
-        def is_still_gone(block: BlockHash) -> bool:
-            at = None if self.has_single_files else self.index.location(block)
-            return at is not None and gone.get(block) == (at, io.directory_of(at.pack))
-
-        def look(directory: BlockDirectory, records: list[PackRecord]) -> list[BlockHash]:
-            sizes = {at.pack: 0 for _, at in records}
-            sizes = {pack: io.size_in(pack, directory) or 0 for pack in sizes}
-            if any(sizes[at.pack] < at.end for _, at in records):
-                directory.check_mounted()
-            return [block for block, at in records if io.note_size(at, directory, sizes[at.pack])]
-
-        for directory, records in self.lookup.by_directory(known).items():
-            try:
-                job = partial(look, directory, records)
-                settled = await self.context.look(job, directory, wait_if_slow=waits)
-                present = set(settled)
-                gone.update((one, (at, directory)) for one, at in records if one not in present)
-                settled = [block for block in settled if block not in self.context.unreadable]
-            except DiskUnavailable:
-                if unknown is None:
-                    raise
-                unknown += (settled := [record.block for record in records])
-            for block in settled:
-                left.pop(block, None)
+        may_skip = unknown is not None
+        records = [each for each in self._records_of(blocks) if not each.location.quarantined]
+        checked = await self.lookup.check_records(records, may_skip=may_skip)
+        if unknown is not None:
+            unknown += checked.skipped
+        not_absent = checked.present.union(checked.skipped)
+        not_in_packs = [block for block in dict.fromkeys(blocks) if block not in not_absent]
         try:
-            no_file = set(await self.single_files.absent(list(left), wait_if_slow=waits))
-            found = [one for one in left if one in no_file or one in self.context.unreadable]
-            # A block may have moved, or have been stored again, meanwhile.
-            found = [block for block in found if is_still_gone(block) or not self.has(block)]
+            no_file = set(await self.single_files.absent(not_in_packs, wait_if_slow=not may_skip))
+            unreadable = self.context.unreadable
+            no_copy = [block for block in not_in_packs if block in no_file or block in unreadable]
+            absent = [block for block in no_copy if self._is_still_absent(block, checked)]
         except DiskUnavailable:
             if unknown is None:
                 raise
-            unknown += left
+            unknown += not_in_packs
             return []
-        if found:
+        if absent:
             self._check_indexed()
-        return found
+        return absent
+
+    def _records_of(self, blocks: Iterable[BlockHash]) -> list[PackRecord]:
+        """Return the records that the index lists for the blocks, including quarantined ones."""
+        return [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
+
+    def _is_still_absent(self, block: BlockHash, checked: CheckedRecords) -> bool:
+        """Return False if a block has moved, or was stored again, while the disks were asked."""
+        # Without single files, a disk's answer holds while the index points to the same place.
+        at = None if self.has_single_files else self.index.location(block)
+        if at is not None:
+            missing_in = checked.missing.get(PackRecord(block, at))
+            if missing_in is self._pack_io.directory_of(at.pack):
+                return True
+        return not self.has(block)
 
     @property
     def is_indexing(self) -> bool:
@@ -392,7 +384,7 @@ class PackedBlocks:
 
         A record has holes if its block was deleted under newer metadata. Raises StorageFailed.
         """
-        known = [PackRecord(block, at) for block in blocks if (at := self.index.location(block))]
+        known = self._records_of(blocks)
 
         def suspects(records: Sequence[PackRecord]) -> list[BlockCopy]:
             live = (record for record in records if not record.location.quarantined)
