@@ -59,6 +59,14 @@ class Route(NamedTuple):
     """The followers without which the block has no write quorum."""
 
 
+class _Run(NamedTuple):
+    """Consecutive blocks of one upload that have the same source."""
+
+    upload: bytes
+    source: NodeId
+    sent_bytes: int
+
+
 @dataclass(frozen=True, slots=True)
 class Transfer:
     node: NodeId
@@ -113,8 +121,8 @@ class Uplink:
         """The bytes of the transfers that have begun and not ended."""
         self._peers: dict[NodeId, _Peer] = defaultdict(_Peer)
         self._runs = 0
-        self._run: tuple[bytes, NodeId, int] | None = None
-        """The upload, the source and the bytes so far of the current run."""
+        self._run: _Run | None = None
+        """The run that the next block may continue."""
 
     # --- measuring
 
@@ -197,50 +205,75 @@ class Uplink:
         """
         if size < FORWARDED_BYTES_MIN:
             return None
-        known = {node: self._peers[node] for node in peers}
-        slow = {node: peer for node, peer in known.items() if peer.is_slow}
+        slow = {node: self._peers[node] for node in peers if self._peers[node].is_slow}
         if len(slow) < 2:
             if size >= LARGE_BYTES and len(peers) > 1:
-                # This block will tell. Until then, the next ones are not sent twice.
-                for peer in known.values():
-                    peer.is_slow |= not peer.is_measured_fast
+                self._presume_slow(peers)
             return None
         is_bulk = self.in_flight + size >= BULK_BYTES
-        usable = [node for node, peer in slow.items() if _is_usable(peer, now)]
-        # A farther source may cost half of the time that the second copy would take.
-        nearest = _nearest(slow, size / (self._best_rate() or FAST_RATE / _SHORT_SHARE) / 2)
-        sources = usable if is_bulk else [node for node in usable if node in nearest]
+        sources = self._possible_sources(slow, size, now, is_bulk=is_bulk)
         if not sources:
             return None
-        source, sent = self._source(upload, sources)
-        followers = [node for node in slow if node != source and _has_room(slow[node], size)]
-        missing = max(needed - len(peers) + len(followers), 0)
-        voters = [node for node in followers if node in usable and slow[node].evidence]
-        voters.sort(key=lambda node: (slow[node].backlog or 0, slow[node].chosen))
-        if not followers or (missing and not is_bulk) or len(voters) < missing:
+        run = self._next_run(upload, sources)
+        route = _route_through(run.source, slow, size, now, spare_votes=len(peers) - needed)
+        if route is None:
             return None
-        self._runs += not sent
-        slow[source].chosen = self._runs
-        # A source with several followers would fall behind during a run.
-        self._run = upload, source, sent + size if len(followers) == 1 else RUN_BYTES
-        for peer in map(slow.__getitem__, followers):
-            peer.backlog = None if peer.backlog is None else peer.backlog + size
-        return Route(source, tuple(followers), tuple(voters[:missing]))
+        if route.voters and not is_bulk:
+            return None  # The client would wait for a second transfer, and the uplink is not busy.
+        self._record_route(route, run, size)
+        return route
 
-    def _source(self, upload: bytes, nodes: Sequence[NodeId]) -> tuple[NodeId, int]:
-        """Return the next source, and the bytes that it has had in this run.
+    def _presume_slow(self, nodes: Sequence[NodeId]) -> None:
+        """Treat the peers as slow, unless they were measured as fast.
+
+        The large block that is about to be sent will measure them. Until then, the next blocks are
+        not sent twice.
+        """
+        for node in nodes:
+            peer = self._peers[node]
+            if not peer.is_measured_fast:
+                peer.is_slow = True
+
+    def _possible_sources(
+        self, slow: Mapping[NodeId, _Peer], size: int, now: float, *, is_bulk: bool
+    ) -> list[NodeId]:
+        """Return the slow peers that may be a source: only near ones, unless the uplink is busy."""
+        usable = [node for node, peer in slow.items() if _is_usable(peer, now)]
+        if is_bulk:
+            return usable
+        # A farther source may cost half of the time that the second copy would take.
+        rate = self._best_rate() or FAST_RATE / _SHORT_SHARE
+        nearest = _nearest(slow, slack=size / rate / 2)
+        return [node for node in usable if node in nearest]
+
+    def _next_run(self, upload: bytes, sources: Sequence[NodeId]) -> _Run:
+        """Return the current run if a block of `upload` can continue it, or else a new one.
 
         The replicas take turns. One that is far behind goes first, so that its backlog shrinks.
         """
-        match self._run:
-            case (last, source, sent) if last == upload and source in nodes and sent < RUN_BYTES:
-                return source, sent
+        run = self._run
+        if run is not None and run.upload == upload and run.source in sources:
+            return run
 
         def rank(node: NodeId) -> tuple[int, int]:
             peer = self._peers[node]
             return -((peer.backlog or 0) // (2 * RUN_BYTES)), peer.chosen
 
-        return min(nodes, key=rank), 0
+        return _Run(upload, min(sources, key=rank), sent_bytes=0)
+
+    def _record_route(self, route: Route, run: _Run, size: int) -> None:
+        """Add a block to its run, and to the backlogs of its followers."""
+        if run.sent_bytes == 0:
+            self._runs += 1
+        self._peers[route.source].chosen = self._runs
+        run = run._replace(sent_bytes=run.sent_bytes + size)
+        # A source with several followers would fall behind during a run.
+        may_continue = len(route.followers) == 1 and run.sent_bytes < RUN_BYTES
+        self._run = run if may_continue else None
+        for node in route.followers:
+            peer = self._peers[node]
+            if peer.backlog is not None:
+                peer.backlog += size
 
     def is_slow(self, node: NodeId) -> bool:
         return self._peers[node].is_slow
@@ -265,6 +298,26 @@ class Uplink:
         # The source and the voter may still be busy with the previous blocks.
         sending = self._seconds_for(3 * size * len(route.followers))
         return 2 * LATE_SECONDS_MIN + 4 * trip + sending
+
+
+def _route_through(
+    source: NodeId, slow: Mapping[NodeId, _Peer], size: int, now: float, *, spare_votes: int
+) -> Route | None:
+    """Return the route by which the other slow peers fetch a block from `source`.
+
+    The write quorum can do without `spare_votes` replicas, so any further followers must vote.
+    Return None if no peer can follow, or if too few can vote.
+    """
+    followers = [node for node, peer in slow.items() if node != source and _has_room(peer, size)]
+    if not followers:
+        return None
+    votes_needed = max(len(followers) - spare_votes, 0)
+    # A peer without evidence is only presumed to be slow.
+    voters = [node for node in followers if _is_usable(slow[node], now) and slow[node].evidence]
+    if len(voters) < votes_needed:
+        return None
+    voters.sort(key=lambda node: (slow[node].backlog or 0, slow[node].chosen))
+    return Route(source, tuple(followers), tuple(voters[:votes_needed]))
 
 
 def _is_usable(peer: _Peer, now: float) -> bool:

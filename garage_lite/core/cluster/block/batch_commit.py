@@ -87,6 +87,21 @@ class BatchCommit:
     async def _ask(self, node: NodeId) -> None:
         """Record one replica's vote on each of its blocks."""
         puts = [put for put in self._puts if node in put.sends]
+        await self._commit_staged(node, puts)
+        followed = [put for put in puts if put.forwarded and put.forwarded.follows(node)]
+        if not followed:
+            return
+        self._changed.set()
+        is_late = not await wait_for_event(self._has_quorums, FOLLOWERS_AFTER_SECONDS)
+        if is_late:
+            await gather_or_cancel([self._ask_follower(node, put) for put in followed])
+
+    async def _commit_staged(self, node: NodeId, puts: Sequence[StagedPut]) -> None:
+        """Wait for the sends to a replica, have it commit what it has staged, and record its votes.
+
+        A staged block that it does not confirm counts as a failure of that replica.
+        """
+        # A peer may never stage a forwarded block, so the early request must not wait for one.
         stageable = [put for put in puts if not put.forwarded or node == self._cluster.node]
         in_transit = [put for put in stageable if not put.sends[node].done()]
         async with AsyncExitStack() as stack:
@@ -105,13 +120,9 @@ class BatchCommit:
         for put in staged:
             if node not in put.votes.responses:
                 put.votes.add_failure(node, failure)
-        left = [put for put in puts if put.forwarded and put.forwarded.follows(node)]
-        if left:
-            self._changed.set()
-            if not await wait_for_event(self._has_quorums, FOLLOWERS_AFTER_SECONDS):
-                await gather_or_cancel([self._ask_follower(node, put) for put in left])
 
     async def _ask_follower(self, node: NodeId, put: StagedPut) -> None:
+        """Count a follower's vote once it has fetched a block that still lacks its quorum."""
         if put.has_quorum or put.forwarded is None or node in put.votes.failures:
             return
         if await put.forwarded.has_fetched(node, COMMIT_SECONDS):

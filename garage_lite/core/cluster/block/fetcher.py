@@ -167,57 +167,52 @@ class BlockFetcher:
     # --- hedging across nodes
 
     async def _race(self, block: BlockHash, *, background: bool) -> _FetchedBlock:
-        queue = deque(self.sources(block))
-        if not queue and not self.others(block):
-            raise BlockMissing(f"no copy of block {block.hex()} is left on this node")
-        tried = set(queue)
-        slow: set[NodeId] = set()
-        running: list[_Attempt] = []
-        failures: list[Exception] = []
-        progress = asyncio.Event()
-        late = True
-        try:
-            while queue or running or (queue := self._untried_peers(tried)):
-                begun = any(one.has_begun for one in running)
-                if queue and not begun and (late or not running):
-                    node = queue.popleft()
-                    attempt = _Attempt(node, progress, may_refuse=bool(queue) and node not in slow)
-                    running.append(self._start(attempt, block, background, progress))
-                hedge = bool(queue) and not begun and not background
-                late = not await _wait_for_progress(
-                    progress, self._hedge_delay_seconds(running[-1]) if hedge else None
-                )
-                if late:
-                    self._latencies.record_failure(running[-1].node, self._now_us())
-                for one in [one for one in running if one.task.done()]:
-                    running.remove(one)
-                    error = one.task.exception()
-                    if error is None:
-                        return one.task.result()
-                    one.cancel()
-                    if not isinstance(error, Exception):
-                        raise error
-                    self._failed(one.node, block, error)
-                    if one.may_refuse and _has_code(error, "DiskSlow"):
-                        slow.add(one.node)
-                        queue.append(one.node)
-                    else:
-                        failures.append(error)
-                if any(one.has_begun for one in running):
-                    for one in [one for one in running if not one.has_begun]:
-                        running.remove(one)
-                        one.cancel()
-                        queue.append(one.node)
-        finally:
-            for one in running:
-                one.cancel()
-        raise _fetch_error(block, [*failures, *self._unreachable_errors(block)])
+        """Ask one node after another for a block, and return the first verified copy.
 
-    def _untried_peers(self, tried: set[NodeId]) -> deque[NodeId]:
-        """Return the connected peers that are not in `tried`, and add them to it."""
-        found = deque(sorted(set(self._cluster.peers.connected()) - tried))
-        tried.update(found)
-        return found
+        The next node is asked when all requests have failed. If a client waits, it is also asked
+        when the last request is late.
+        """
+        race = _Race(self.sources(block))
+        if race.is_exhausted and not self.others(block):
+            raise BlockMissing(f"no copy of block {block.hex()} is left on this node")
+        is_late = False
+        try:
+            while True:
+                if race.is_exhausted:
+                    race.add_untried(self._cluster.peers.connected())
+                if race.is_exhausted:
+                    break
+                if race.may_ask_another and (is_late or not race.running):
+                    attempt = race.next_attempt()
+                    race.running.append(self._start(attempt, block, background, race.progress))
+                hedge_seconds = None
+                if race.may_ask_another and not background:
+                    hedge_seconds = self._hedge_delay_seconds(race.running[-1])
+                is_late = not await _wait_for_progress(race.progress, hedge_seconds)
+                if is_late:
+                    self._latencies.record_failure(race.running[-1].node, self._now_us())
+                fetched = self._collect_finished(race, block)
+                if fetched is not None:
+                    return fetched
+                race.cancel_overtaken()
+        finally:
+            for attempt in race.running:
+                attempt.cancel()
+        raise _fetch_error(block, [*race.failures, *self._unreachable_errors(block)])
+
+    def _collect_finished(self, race: _Race, block: BlockHash) -> _FetchedBlock | None:
+        """Take the requests that have ended out of the race, and return the block if one has it."""
+        for attempt in [one for one in race.running if one.task.done()]:
+            race.running.remove(attempt)
+            error = attempt.task.exception()
+            if error is None:
+                return attempt.task.result()
+            attempt.cancel()
+            if not isinstance(error, Exception):
+                raise error
+            self._failed(attempt.node, block, error)
+            race.record_failure(attempt, error)
+        return None
 
     def _unreachable_errors(self, block: BlockHash) -> list[Exception]:
         """Return an error for each disconnected node that may have the block, since its response is
@@ -328,6 +323,63 @@ class _Attempt:
         object through its frames, and such a cycle would keep the block in memory."""
         self.task.cancel()
         del self.task
+
+
+class _Race:
+    """The requests for one block, and the order in which further nodes are asked."""
+
+    def __init__(self, sources: Sequence[NodeId]) -> None:
+        self.running: list[_Attempt] = []
+        self.failures: list[Exception] = []
+        """The errors of the nodes that are not asked again."""
+        self.progress = asyncio.Event()
+        """Set when a request gets its first byte or ends."""
+        self._queue = deque(sources)
+        self._ever_queued = set(sources)
+        self._refused: set[NodeId] = set()
+        """The nodes that have refused once because their disk is slow."""
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether no request is running, and no node is left to ask."""
+        return not self._queue and not self.running
+
+    @property
+    def may_ask_another(self) -> bool:
+        """Whether a node is left to ask, and none has begun to send the block."""
+        return bool(self._queue) and not any(one.has_begun for one in self.running)
+
+    def add_untried(self, nodes: Iterable[NodeId]) -> None:
+        """Queue those of the nodes that have not been in this race yet."""
+        untried = sorted(set(nodes) - self._ever_queued)
+        self._ever_queued.update(untried)
+        self._queue.extend(untried)
+
+    def next_attempt(self) -> _Attempt:
+        """Take the next node off the queue. It may refuse once, and only if others are left."""
+        node = self._queue.popleft()
+        may_refuse = bool(self._queue) and node not in self._refused
+        return _Attempt(node, self.progress, may_refuse=may_refuse)
+
+    def record_failure(self, attempt: _Attempt, error: Exception) -> None:
+        """Give up on a node, or queue it last if it has only refused because its disk is slow."""
+        if attempt.may_refuse and _has_code(error, "DiskSlow"):
+            self._refused.add(attempt.node)
+            self._queue.append(attempt.node)
+        else:
+            self.failures.append(error)
+
+    def cancel_overtaken(self) -> None:
+        """Once a node is sending the block, cancel the requests that have received nothing.
+
+        Their nodes are queued again, in case that transfer fails.
+        """
+        if not any(one.has_begun for one in self.running):
+            return
+        for attempt in [one for one in self.running if not one.has_begun]:
+            self.running.remove(attempt)
+            attempt.cancel()
+            self._queue.append(attempt.node)
 
 
 async def _wait_for_progress(progress: asyncio.Event, seconds: float | None) -> bool:
