@@ -15,8 +15,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Final
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
 
 from garage_lite.core.block.resync import (
     DELETE_DELAY_US,
@@ -49,6 +49,14 @@ PASS_SHARE: Final = 50
 _END: Final = after_prefix(local_row(Table.RESYNC_DUE, b""))
 
 
+class _Candidate(NamedTuple):
+    """The rows of the resync queue that make a block wait for its deletion."""
+
+    due_us: int
+    """The time in its index row, which may be earlier than that of its entry."""
+    entry: ResyncEntry
+
+
 class ReclaimWorker:
     """Passes over the resync queue while space is short, one batch of blocks per step."""
 
@@ -71,42 +79,78 @@ class ReclaimWorker:
         return BUSY if has_more else result
 
     async def _reclaim(self) -> StepResult:
-        store, space = self._store, self._store.files.space
-        begun_us, now_us = store.clock.monotonic_us(), store.clock.now_us()
-        start, self._scan_from = self._scan_from, _START
-        end = due_key(now_us + DELETE_DELAY_US + 1, BlockHash(b""))
-        counts = store.replica.resync_counts
-        is_due = (counts.length or not counts.is_exact) and await space.is_short()
-        batches = store.tables.latest().scan(start, end) if is_due else ()
-        keys = next((keys for keys, _ in batches if keys), [])[:BATCH_BLOCKS]
+        """Delete what may be deleted of the next batch of queued blocks, or end the pass."""
+        clock = self._store.clock
+        space = self._store.files.space
+        begun_us = clock.monotonic_us()
+        now_us = clock.now_us()
+        start = self._scan_from
+        self._scan_from = _START  # An error ends the pass too.
+        keys = await self._next_index_keys(start, now_us)
         if not keys:
             space.report_deleted_blocks(any_left=self._is_any_left)
             self._is_any_left = False
             return IDLE
-        waiting = {
-            block: (due_us, entry)
-            for due_us, block in map(due_of, keys)
-            if (entry := store.entry(block)) is not None
-            and is_index_row_valid(due_us, entry)
-            and entry.unreferenced_since_us
-            and not await store.leases.is_held_by_backup(block)
-        }
-        ready = [
-            block
-            for block, (_, entry) in waiting.items()
-            if waits_for_deletion(entry, now_us) and not store.leases.held(block)
-        ]
-        blocks = await self._unreferenced(ready) if ready else []
-        before = self._deleted_count
-        async for deleted in map_bounded(self._delete, [(one, *waiting[one]) for one in blocks]):
-            self._deleted_count += deleted
-        self._is_any_left = self._is_any_left or await self._has_deleted_file(waiting)
-        if self._is_any_left or self._deleted_count > before:
+
+        candidates = await self._candidates(keys)
+        count_before = self._deleted_count
+        await self._delete_unreferenced(candidates, now_us)
+        has_deleted = self._deleted_count > count_before
+
+        if not self._is_any_left:
+            self._is_any_left = await self._has_deleted_file(candidates)
+        if self._is_any_left or has_deleted:
             space.report_deleted_blocks(any_left=True)
-        if self._deleted_count == before:
-            self._wasted_us += store.clock.monotonic_us() - begun_us
+        if not has_deleted:
+            self._wasted_us += clock.monotonic_us() - begun_us
         self._scan_from = keys[-1] + b"\0"
         return BUSY
+
+    async def _next_index_keys(self, start: bytes, now_us: int) -> list[bytes]:
+        """Return the next keys of the queue that are due within the delay, if space is short."""
+        store = self._store
+        counts = store.replica.resync_counts
+        is_queue_empty = counts.is_exact and not counts.length
+        if is_queue_empty or not await store.files.space.is_short():
+            return []
+        end = due_key(now_us + DELETE_DELAY_US + 1, BlockHash(b""))
+        batches = store.tables.latest().scan(start, end)
+        return next((keys for keys, _ in batches if keys), [])[:BATCH_BLOCKS]
+
+    async def _candidates(self, index_keys: Iterable[bytes]) -> dict[BlockHash, _Candidate]:
+        """Return the blocks that are queued as unreferenced, except those that a backup holds."""
+        candidates = {}
+        for due_us, block in map(due_of, index_keys):
+            entry = self._store.entry(block)
+            if entry is None or not is_index_row_valid(due_us, entry):
+                continue
+            if not entry.unreferenced_since_us:
+                continue  # It is queued for a fetch or a check.
+            if not await self._store.leases.is_held_by_backup(block):
+                candidates[block] = _Candidate(due_us, entry)
+        return candidates
+
+    async def _delete_unreferenced(
+        self, candidates: Mapping[BlockHash, _Candidate], now_us: int
+    ) -> None:
+        """Delete the candidates to which their owners know no reference, and count them.
+
+        A block that is leased, or has only just lost its last reference, is left for a later pass.
+        """
+        ready = [
+            block
+            for block, candidate in candidates.items()
+            if waits_for_deletion(candidate.entry, now_us) and not self._store.leases.held(block)
+        ]
+        if not ready:
+            return
+        deletions = [
+            (block, candidates[block].due_us, candidates[block].entry)
+            for block in await self._unreferenced(ready)
+        ]
+        async for is_deleted in map_bounded(self._delete, deletions):
+            if is_deleted:
+                self._deleted_count += 1
 
     async def _has_deleted_file(self, blocks: Iterable[BlockHash]) -> bool:
         """Return whether one of the blocks has a file and no reference.

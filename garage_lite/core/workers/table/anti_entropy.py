@@ -15,7 +15,7 @@ import asyncio
 import logging
 import math
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import product
 from typing import Any, Final
 
@@ -59,6 +59,12 @@ CONCURRENT_SHARDS_MAX: Final = 4
 """Shards reconciled concurrently. Each needs about a megabyte of memory."""
 CONCURRENT_REFERENCE_SHARDS_MAX: Final = 8
 """The same for block references, whose rows are small. A rebuild waits for all their shards."""
+
+
+def _concurrency_for(shards: Iterable[Shard]) -> int:
+    """Return how many shards of a batch may be reconciled at once."""
+    has_objects = any(shard.group is TableGroup.METADATA for shard in shards)
+    return CONCURRENT_SHARDS_MAX if has_objects else CONCURRENT_REFERENCE_SHARDS_MAX
 
 
 class AntiEntropyWorker:
@@ -370,41 +376,60 @@ class AntiEntropyWorker:
         return False
 
     async def _sync(self, peer: NodeId, shards: list[Shard]) -> bool:
-        """Exchange the shards' rows. Return whether the peer had lost none, and showed them all."""
-        number, begun, is_whole = self._layout.lookup.ack_floor, self._recovering.round, True
+        """Exchange the rows of some shards with a peer, and compare again those that differed.
+
+        Return whether every shard was merged, and the peer has lost no rows of any of them.
+        """
+        # The exchange counts only for the layout version and the recovery under which it began.
+        layout_version = self._layout.lookup.ack_floor
+        recovery_round = self._recovering.round
+        is_complete = True
         for _ in range(PASSES):
-            found = await self._exchange.compare(peer, shards, self._recovering.is_stale)
-            await self._reset_stale_shards(peer, found, shards, begun)
-            shown = [
-                shard
-                for shard in shards
-                if not (self._recovering.is_stale(shard) or self._is_left_to_peer(shard, found))
-            ]
-            if await self._recover_paxos_state(peer, shown):
-                found = await self._exchange.compare(peer, shown)
-            joins = [(p, found.differing[p]) for p in shown if p in found.differing]
-            if any(p not in self._compared and p.group is not TableGroup.CATALOG for p, _ in joins):
-                self._behind_until_us = math.inf
-            has_objects = any(shard.group is TableGroup.METADATA for shard in shards)
-            most = CONCURRENT_SHARDS_MAX if has_objects else CONCURRENT_REFERENCE_SHARDS_MAX
-            for at in range(0, len(joins), most):
-                some = joins[at : at + most]
-                await gather_or_cancel(
-                    self._exchange.sync_shard(peer, shard, theirs) for shard, theirs in some
-                )
-            same = [shard for shard in shown if shard not in found.unknown]
-            is_whole &= len(same) == len(shards) and not found.recovering
-            self._compared.update(same)
-            for shard in same:
-                self._pushes.pushed(number, shard, peer)
-            await self._recovering.merged(same, peer, begun, found.recovering)
-            if not joins:
+            comparison = await self._exchange.compare(peer, shards, self._recovering.is_stale)
+            await self._reset_stale_shards(peer, comparison, shards, recovery_round)
+            eligible = [shard for shard in shards if self._may_exchange(shard, comparison)]
+            if await self._recover_paxos_state(peer, eligible):
+                comparison = await self._exchange.compare(peer, eligible)
+
+            differing = [shard for shard in eligible if shard in comparison.differing]
+            await self._exchange_rows(peer, differing, comparison, _concurrency_for(shards))
+
+            merged = [shard for shard in eligible if shard not in comparison.unknown]
+            if len(merged) < len(shards) or comparison.recovering:
+                is_complete = False
+            self._compared.update(merged)
+            for shard in merged:
+                self._pushes.pushed(layout_version, shard, peer)
+            await self._recovering.merged(merged, peer, recovery_round, comparison.recovering)
+            if not differing:
                 break
-            shards = [shard for shard, _ in joins]
-        if found.unknown:
+            shards = differing
+        if comparison.unknown:  # The peer is still computing some digests, so it is asked again.
             self._wanted.add(peer)
             self._unreached.add(peer)
-        return is_whole
+        return is_complete
+
+    async def _exchange_rows(
+        self, peer: NodeId, differing: Sequence[Shard], comparison: Comparison, concurrency: int
+    ) -> None:
+        """Exchange the rows of shards whose digests differ, `concurrency` shards at a time.
+
+        If one outside the catalog differs at its first comparison, this node `is_behind`.
+        """
+        for shard in differing:
+            if shard not in self._compared and shard.group is not TableGroup.CATALOG:
+                self._behind_until_us = math.inf
+        for at in range(0, len(differing), concurrency):
+            await gather_or_cancel(
+                self._exchange.sync_shard(peer, shard, comparison.differing[shard])
+                for shard in differing[at : at + concurrency]
+            )
+
+    def _may_exchange(self, shard: Shard, comparison: Comparison) -> bool:
+        """Return whether this node should exchange a shard's rows with the compared peer now."""
+        if self._recovering.is_stale(shard):
+            return False  # Its rows could bring back deleted data.
+        return not self._is_left_to_peer(shard, comparison)
 
     def _is_left_to_peer(self, shard: Shard, found: Comparison) -> bool:
         """Return whether the peer is recovering a shard, and nothing here waits for its exchange.
