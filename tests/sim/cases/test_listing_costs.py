@@ -177,6 +177,8 @@ def pages(admin: AdminContext, node: Node) -> dict[str, Work]:
     console.node = AttachedNode(None, admin, s3, TrafficHistory(platform.clock, list))
 
     def request(path: str, is_member: bool) -> RequestContext:
+        if path == "/api/mass-changes/watching":
+            path += f"?accessKeyId={catalog.MEMBER_KEY if is_member else catalog.WIDE_KEY}"
         sent = make_mocked_request("GET", path, {"Host": "localhost"})
         sent.transport.is_closing.return_value = False
         sent.transport.get_extra_info = {}.get
