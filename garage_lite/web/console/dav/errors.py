@@ -16,7 +16,7 @@ from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import translate
 from garage_lite.web.s3.protocol.errors import as_s3_error, error_headers
 
-_STATUS: Final[dict[type[Exception], int]] = {
+_STATUS_OF_ERROR: Final[dict[type[Exception], int]] = {
     core.QuotaExceeded: 507,
     core.DiskFull: 507,
     core.Conflict: 423,
@@ -25,39 +25,58 @@ _STATUS: Final[dict[type[Exception], int]] = {
     core.NotAllowedHere: 403,
     core.NotImplementedHere: 403,
 }
-_OF_REASON: Final[dict[str, int]] = {
+_STATUS_OF_REASON: Final[dict[str, int]] = {
     Reason.GONE: 404,
     Reason.EXISTS: 412,
     Reason.TOO_LONG: 414,
     Reason.QUOTA: 507,
     Reason.ERROR: 503,
-    **dict.fromkeys([Reason.CHANGED, Reason.KEPT, Reason.NEWER], 423),
+    Reason.CHANGED: 423,
+    Reason.KEPT: 423,
+    Reason.NEWER: 423,
 }
 
 
 class DavError(Exception):
+    """A refusal with its HTTP status. The client gets the message, and the log gets `code`."""
+
     def __init__(
         self, status: int, message: str, code: str = "", headers: Sequence[tuple[str, str]] = ()
     ) -> None:
-        """`code` is for the log."""
         super().__init__(message)
-        self.status, self.headers = status, headers
+        self.status = status
+        self.headers = headers
         self.code = code or HTTPStatus(status).phrase.replace(" ", "")
 
 
 def not_transferred(reason: str, message: str = "") -> DavError:
+    """Return the error for a file that was not moved, copied or deleted for this `Reason`."""
     text = message or translate("en", f"browser.problem_{reason}")
-    return DavError(_OF_REASON.get(reason, 403), text)
+    return DavError(_STATUS_OF_REASON.get(reason, 403), text)
+
+
+def _as_dav_error(error: Exception) -> DavError:
+    """Convert any error. It gets S3's message, and S3's status unless a table here has one."""
+    if isinstance(error, DavError):
+        return error
+    if isinstance(error, NotTransferred):
+        return not_transferred(error.reason)
+    s3_error = as_s3_error(error)
+    status = s3_error.status
+    for error_type in type(error).__mro__:
+        if error_type in _STATUS_OF_ERROR:
+            status = _STATUS_OF_ERROR[error_type]
+            break
+    return DavError(status, s3_error.message, s3_error.code, error_headers(s3_error))
 
 
 def error_response(error: Exception, *, is_finder: bool) -> HttpResponse:
-    if isinstance(error, NotTransferred):
-        error = not_transferred(error.reason)
-    elif not isinstance(error, DavError):
-        known = as_s3_error(error)
-        status = next((_STATUS[one] for one in type(error).__mro__ if one in _STATUS), known.status)
-        error = DavError(status, known.message, known.code, error_headers(known))
-    status = 423 if is_finder and error.status >= 500 and error.status != 507 else error.status
-    headers = [("Content-Type", "text/plain; charset=utf-8"), *error.headers]
-    body = f"{error}\n".encode(errors="replace")
-    return HttpResponse(status, headers, body, error_code=error.code)
+    """Return the response for an error. Finder is told "busy" if the node has failed."""
+    refusal = _as_dav_error(error)
+    status = refusal.status
+    would_mean_missing_file = is_finder and status >= 500 and status != 507
+    if would_mean_missing_file:
+        status = 423
+    headers = [("Content-Type", "text/plain; charset=utf-8"), *refusal.headers]
+    body = f"{refusal}\n".encode(errors="replace")
+    return HttpResponse(status, headers, body, error_code=refusal.code)

@@ -1,13 +1,23 @@
-"""Parses the If header (RFC 4918, section 10.4). It holds if all tests of one of its lists do."""
+"""Parses and evaluates the If header (RFC 4918, section 10.4). Pure.
+
+    If: </dav/family/a.doc> (<lock token> ["etag"]) (Not <lock token>)
+
+Each pair of parentheses is a list of tests. The header holds if all tests of one list do.
+"""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
+from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.store.objects.requests import etag_matches
 from garage_lite.web.console.dav.errors import DavError
 
 _PART: Final = re.compile(r"\s*(<[^<>]*>|\[[^\[\]]*\]|[()]|[^\s()<\[]+|\S)")
+"""Matches `<text>`, `[text]`, a parenthesis, a bare word, or a bracket that is never closed."""
+_UNREADABLE: Final = "The If header can't be read."
 
 
 class StateTest(NamedTuple):
@@ -16,33 +26,52 @@ class StateTest(NamedTuple):
     """Otherwise the value is a lock token."""
     is_negated: bool
 
+    def holds(self, version: ObjectVersion | None, tokens: Collection[str]) -> bool:
+        """Return whether a resource with this version and these lock tokens passes the test."""
+        if self.is_etag:
+            matches = version is not None and etag_matches(self.value, version)
+        else:
+            matches = self.value in tokens
+        return not matches if self.is_negated else matches
+
 
 class StateList(NamedTuple):
     url: str | None
-    """What it tests, unless that is the request's own resource."""
+    """The resource that it tests, or None for that of the request."""
     tests: list[StateTest]
 
 
 def parse_if(header: str) -> list[StateList]:
-    """Windows may leave out the angle brackets of a token. Raises DavError."""
+    """Return the lists of an If header. A URL applies to those after it. Raises DavError."""
     lists: list[StateList] = []
-    url, is_open, is_negated = None, False, False
-    for part in _PART.findall(header):
-        if not is_open and part[0] == "<":
+    url = None
+    parts: Iterator[str] = iter(_PART.findall(header))
+    for part in parts:
+        if part.startswith("<"):
             url = part[1:-1]
-        elif not is_open and part == "(":
-            lists.append(StateList(url, []))
-            is_open = True
-        elif is_open and part.lower() == "not":
-            is_negated = True
-        elif is_open and part not in "()<[":
-            lists[-1].tests.append(StateTest(part.strip("<>[]"), part[0] == "[", is_negated))
-            is_negated = False
-        elif is_open and part == ")" and lists[-1].tests and not is_negated:
-            is_open = False
+        elif part == "(":
+            lists.append(StateList(url, _parse_tests(parts)))
         else:
+            raise DavError(400, _UNREADABLE)
+    if url is not None and not lists:
+        raise DavError(400, _UNREADABLE)
+    return lists
+
+
+def _parse_tests(parts: Iterator[str]) -> list[StateTest]:
+    """Consume the parts of one list with its closing parenthesis, and return its tests."""
+    tests: list[StateTest] = []
+    is_negated = False
+    for part in parts:
+        if part == ")" and tests and not is_negated:
+            return tests
+        if part in ("(", ")", "<", "["):
             break
-    else:
-        if not is_open and (lists or url is None):
-            return lists
-    raise DavError(400, "The If header can't be read.")
+        if part.lower() == "not":
+            is_negated = True
+            continue
+        # A bare word counts as a token, because Windows may leave out the angle brackets.
+        value = part.strip("<>[]")
+        tests.append(StateTest(value, is_etag=part.startswith("["), is_negated=is_negated))
+        is_negated = False
+    raise DavError(400, _UNREADABLE)

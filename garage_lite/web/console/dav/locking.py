@@ -1,10 +1,12 @@
-"""Grants, renews and ends locks. Without them, Finder and Office open a drive read-only."""
+"""Issues, renews and ends locks. Without them, Finder and Office open a drive read-only.
+
+A lock on a free name creates an empty file, its *placeholder*, which never replaces another file.
+"""
 
 from __future__ import annotations
 
 import math
 import re
-from contextlib import suppress
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, PreconditionFailed
@@ -12,18 +14,13 @@ from garage_lite.core.store.files.tree import EmptyBody, Name
 from garage_lite.web.console.dav.content import type_headers
 from garage_lite.web.console.dav.errors import DavError
 from garage_lite.web.console.dav.locks import LOCK_SECONDS_MAX, Lock, signed_lock
-from garage_lite.web.console.dav.request import (
-    DAV,
-    XML_TYPE,
-    DavRequest,
-    Target,
-    is_finder,
-    place_of,
-)
+from garage_lite.web.console.dav.request import DAV, XML_TYPE, DavRequest, is_finder, place_of
+from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.xml import DECLARATION, Element, escape
 
 _OWNER_CHARS_MAX: Final = 200
+_TIMEOUT: Final = re.compile(r"second-0*(?P<seconds>[1-9][0-9]{0,9})", re.I)
 _WRITE: Final = "<D:locktype><D:write/></D:locktype>"
 SUPPORTED_LOCKS: Final = "".join(
     f"<D:lockentry><D:lockscope><D:{scope}/></D:lockscope>{_WRITE}</D:lockentry>"
@@ -32,81 +29,129 @@ SUPPORTED_LOCKS: Final = "".join(
 
 
 def lock_xml(request: DavRequest, bucket: str, lock: Lock) -> str:
-    """Only its holder sees a token, which could otherwise be used to guess a weak secret."""
-    root = Target(bucket, lock.place.partition(b"/")[2]).href
-    token = f"<D:locktoken><D:href>{lock.token}</D:href></D:locktoken>"
+    """Return the `activelock` element that describes a lock to this request's client."""
+    scope = "shared" if lock.is_shared else "exclusive"
+    depth = "infinity" if lock.is_deep else "0"
+    token = ""
+    # Only its holder sees a token, which could otherwise be used to guess a weak secret.
+    if lock.key.id == request.key.id:
+        token = f"<D:locktoken><D:href>{lock.token}</D:href></D:locktoken>"
+    root = Target(bucket, lock.path).href
     return (
         f"<D:activelock>{_WRITE}"
-        f"<D:lockscope><D:{'shared' if lock.is_shared else 'exclusive'}/></D:lockscope>"
-        f"<D:depth>{'infinity' if lock.is_deep else 0}</D:depth>{lock.owner.decode()}"
+        f"<D:lockscope><D:{scope}/></D:lockscope>"
+        f"<D:depth>{depth}</D:depth>{lock.owner.decode()}"
         f"<D:timeout>Second-{math.ceil(lock.seconds_left(request.now_s))}</D:timeout>"
-        f"{token if lock.key.id == request.key.id else ''}"
-        f"<D:lockroot><D:href>{root}</D:href></D:lockroot></D:activelock>"
+        f"{token}<D:lockroot><D:href>{root}</D:href></D:lockroot></D:activelock>"
     )
 
 
-def _asked_lock(request: DavRequest, name: Name, info: Element | None) -> Lock:
-    scope, owner = (info and info.child(DAV + each) for each in ("lockscope", "owner"))
-    is_shared = bool(scope and scope.child(DAV + "shared"))
-    lock = Lock(place_of(name.files, name.path), request.key, request.depth("0") != "0", is_shared)
-    if owner is not None:
-        href = owner.value(DAV + "href")
-        text = escape((href or owner.text)[:_OWNER_CHARS_MAX])
-        lock.owner = f"<D:owner>{f'<D:href>{text}</D:href>' if href else text}</D:owner>".encode()
+def _owner_xml(lockinfo: Element) -> bytes:
+    """Return the `owner` element of a request, shortened and without unknown markup."""
+    owner = lockinfo.child(DAV + "owner")
+    if owner is None:
+        return b""
+    href = owner.value(DAV + "href")
+    if href:
+        content = f"<D:href>{escape(href[:_OWNER_CHARS_MAX])}</D:href>"
+    else:
+        content = escape(owner.text[:_OWNER_CHARS_MAX])
+    return f"<D:owner>{content}</D:owner>".encode()
+
+
+def _requested_lock(request: DavRequest, name: Name, lockinfo: Element) -> Lock:
+    """Return the lock that a request asks for, with its token. It is not yet in force."""
+    scope = lockinfo.child(DAV + "lockscope")
+    lock = Lock(
+        place_of(name.files, name.path),
+        request.key,
+        is_deep=request.require_depth("0", "infinity") == "infinity",
+        is_shared=scope is not None and scope.child(DAV + "shared") is not None,
+        owner=_owner_xml(lockinfo),
+    )
     request.locks.sign(lock)
     return lock
 
 
-def _granted(request: DavRequest, lock: Lock, status: int = 200) -> HttpResponse:
-    asked = re.match(r"second-0*([1-9][0-9]{0,9})", request.header("timeout") or "", re.I)
-    lock.seconds = min(int(asked[1]), LOCK_SECONDS_MAX) if asked else LOCK_SECONDS_MAX
+def _timeout_seconds(header: str | None) -> int:
+    """Return the time that a Timeout header asks for, but at most `LOCK_SECONDS_MAX`."""
+    match = _TIMEOUT.match(header or "")
+    if match is None:
+        return LOCK_SECONDS_MAX
+    return min(int(match["seconds"]), LOCK_SECONDS_MAX)
+
+
+def _hand_over(request: DavRequest, lock: Lock, status: int = 200) -> HttpResponse:
+    """Start a lock's timeout, and return the response that gives the client its token."""
+    lock.seconds = _timeout_seconds(request.header("timeout"))
     lock.used_s = request.now_s
-    found = f"<D:lockdiscovery>{lock_xml(request, request.target.bucket, lock)}</D:lockdiscovery>"
-    body = f'{DECLARATION}<D:prop xmlns:D="DAV:">{found}</D:prop>'.encode()
+    active_lock = lock_xml(request, request.target.bucket, lock)
+    discovery = f"<D:lockdiscovery>{active_lock}</D:lockdiscovery>"
+    body = f'{DECLARATION}<D:prop xmlns:D="DAV:">{discovery}</D:prop>'.encode()
     return HttpResponse(status, [XML_TYPE, ("Lock-Token", f"<{lock.token}>")], body)
 
 
 async def lock(request: DavRequest) -> HttpResponse:
-    """A request without a body renews a lock. One for a free name creates an empty file."""
-    info, name = await request.document("lockinfo"), await request.changeable(request.target)
+    """Handle a LOCK, which needs the right to write. A request without a body renews a lock."""
+    lockinfo = await request.document("lockinfo")
+    name = await request.changeable(request.target)
     try:
         await name.files.require_write(name.key)
     except AccessDenied:
-        if not name.exists or "MiniRedir" not in (request.header("user-agent") or ""):
+        is_explorer = "MiniRedir" in (request.header("user-agent") or "")
+        if not (is_explorer and name.exists):
             raise
-        # Explorer hangs if it can't lock a file that it reads. This lock binds nobody.
-        return _granted(request, _asked_lock(request, name, info))
+        # Explorer hangs if it can't lock a file that it reads. So it gets the token of a lock that
+        # is not added to the table, and binds nobody.
+        return _hand_over(request, _requested_lock(request, name, lockinfo or Element("")))
     await request.check_conditions(name)
-    if info is None:
-        if not (own := request.held & request.locks_on(name)):
-            raise PreconditionFailed("This lock has ended.")
-        return _granted(request, own.pop())
+    if lockinfo is None:
+        return _renew_lock(request, name)
+    return await _create_lock(request, name, lockinfo)
+
+
+def _renew_lock(request: DavRequest, name: Name) -> HttpResponse:
+    """Restart the timeout of a lock that the request holds on this name."""
+    held = request.held_locks & request.locks_on(name)
+    if not held:
+        raise PreconditionFailed("This lock has ended.")
+    return _hand_over(request, held.pop())
+
+
+async def _create_lock(request: DavRequest, name: Name, lockinfo: Element) -> HttpResponse:
+    """Lock a name unless another lock is in the way. A free name gets a placeholder."""
     await request.require_parent(name)
-    if not name.exists:
+    if not name.exists:  # The placeholder changes its folder, which may be locked.
         request.require_unlocked(name)
-    new = _asked_lock(request, name, info)
-    if not request.locks.is_free_for(new, request.now_s, is_folder=name.is_folder):
+    new_lock = _requested_lock(request, name, lockinfo)
+    if not request.locks.is_free_for(new_lock, request.now_s, is_folder=name.is_folder):
         raise DavError(423, "Another program has locked this file or folder.")
-    request.locks.add(new, request.now_s)
+    request.locks.add(new_lock, request.now_s)
+    if name.exists:
+        return _hand_over(request, new_lock)
+
     try:
-        if not name.exists:
-            with suppress(PreconditionFailed):  # The file has just arrived by another way.
-                empty = name.path, EmptyBody(), type_headers(name)
-                new.placeholder = (await name.files.write(*empty, replaces=())).id
-                return _granted(request, new, 201)
+        version = await name.files.write(name.path, EmptyBody(), type_headers(name), replaces=())
+    except PreconditionFailed:  # A file has just arrived by another way, and is now locked.
+        return _hand_over(request, new_lock)
     except BaseException:
-        request.locks.remove(new)
+        request.locks.remove(new_lock)
         raise
-    return _granted(request, new)
+    new_lock.placeholder = version.id
+    return _hand_over(request, new_lock, 201)
 
 
 async def unlock(request: DavRequest) -> HttpResponse:
-    """A lock that has ended already is no error, so that a client can finish its save."""
-    if not (token := (request.header("lock-token") or "").strip("<> ")):
+    """Handle an UNLOCK, whose token must have been issued to this access key for this name.
+
+    A lock that has ended already is no error, so that a client can finish its save.
+    """
+    token = request.lock_token
+    if not token:
         raise DavError(400, "The header Lock-Token is missing.")
     name = await request.changeable(request.target)
     if signed_lock(token, place_of(name.files, name.path), request.key) is None:
-        status = 412 if is_finder(request.http.headers) else 409
+        status = 412 if is_finder(request.http.headers) else 409  # To Finder, 409 means "no file".
         raise DavError(status, "This key has no such lock on this file or folder.")
     for each in request.locks_on(name):
         if each.token == token:

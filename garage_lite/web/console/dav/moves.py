@@ -1,316 +1,403 @@
-"""Moves, copies and deletes.
+"""Handles MOVE and COPY, which are both called transfers.
 
-A folder gets a job, and so does a file that has share links or may take long. If the job outlasts
-the request, the answer is 423, and a repeated request joins it. Only a job that has handled every
-file gets a 2xx, which Finder takes for complete success.
+A transfer replaces its destination unless the client sends `Overwrite: F`, and a folder that is
+replaced is deleted first. The file service checks the access key's right for each file, and what is
+replaced stays as an old version or in the bin, if the bucket keeps versions. Further rules keep a
+client from destroying what the person did not mean to replace:
+
+- Clients repeat a request whose answer they have missed. A repetition must not delete what the
+  first request has moved, so it merges folders and replaces no file. The *note* of a transfer is
+  the stored record by which every node recognizes a repetition (core/workers/folders/notes.py).
+- A destination is deleted for a folder's files only if a preview finds that they all can follow.
+- A file never replaces a folder that is not empty.
+- The empty file that a LOCK or a failed upload has left is not moved onto a document.
+
+A folder is transferred by a job (jobs.py), and so is a file that has share links or may take long.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from garage_lite.core.errors import CallerError, PreconditionFailed, QuotaExceeded
+from garage_lite.core.errors import PreconditionFailed, QuotaExceeded
 from garage_lite.core.limits import MIB
-from garage_lite.core.model.accounts import NODE_ADMIN
 from garage_lite.core.store.files import saving
+from garage_lite.core.store.files.principal import Principal
+from garage_lite.core.store.files.saving_rules import Occasion
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
-from garage_lite.core.store.files.transfer import Reason
 from garage_lite.core.store.files.tree import EmptyBody, Name
-from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.sse_s3 import encrypts_by_default
 from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
 from garage_lite.core.workers.folders.run import Run
-from garage_lite.core.workers.folders.service import FolderJobs
-from garage_lite.web.admin.protocol.context import FOLDER_JOBS
 from garage_lite.web.console.dav.content import type_headers
+from garage_lite.web.console.dav.deleting import (
+    delete_by_job,
+    delete_key,
+    delete_name,
+    refuse_if_only_looks_empty,
+)
 from garage_lite.web.console.dav.errors import DavError, not_transferred
-from garage_lite.web.console.dav.request import DavRequest, Target, place_of
+from garage_lite.web.console.dav.failed_uploads import SAVE_HAS_FAILED
+from garage_lite.web.console.dav.jobs import Jobs
+from garage_lite.web.console.dav.request import DavRequest, place_of
+from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse, has_left
-from garage_lite.web.i18n import translate
 
-WAIT_SECONDS: Final = 20.0
-"""davfs2 waits 30 seconds for a response, Windows 60, and Finder 90."""
 _ENCRYPTED_BYTES_MAX: Final = 16 * MIB
 """A larger copy that must be encrypted again gets a job."""
-_HIDDEN: Final = "This folder has files whose names a drive can't show. Delete it in the console."
 _UNDECIDED: Final = "This folder is shared, and its move needs a decision. Move it in the console."
 _ALREADY_MOVED: Final = "This would replace the file that the same request has moved."
-_OF_STOP: Final = {Stop.QUOTA: 507, Stop.ERROR: 503, Stop.OVERRULED: 423}
 
 
-class _Jobs:
-    """The folder jobs of one request, which share its time."""
+class _Transfer(NamedTuple):
+    """What a MOVE or COPY asks for. The names are as they were when the request began."""
 
-    def __init__(self, request: DavRequest, service: FolderJobs) -> None:
-        self._request, self._service = request, service
-        self._until_s = request.now_s + WAIT_SECONDS
-
-    @classmethod
-    async def of(cls, request: DavRequest) -> _Jobs:
-        return cls(request, await request.node.admin.services.require(FOLDER_JOBS).get())
+    source: Name
+    target: Name
+    is_move: bool
+    may_replace: bool
 
     @property
-    def _seconds(self) -> float:
-        return max(self._until_s - self._request.now_s, 0)
+    def is_within_bucket(self) -> bool:
+        return self.source.files.bucket.id == self.target.files.bucket.id
 
-    def _active(self, asked: Request) -> Record | None:
-        for record in self._service.records():
-            other = record.request
-            same = Request(other.kind, asked.principal, other.source, other.target, other.chosen)
-            if record.is_active and other.principal.id == asked.principal.id and same == asked:
-                return record
-        return None
+    @property
+    def replaces_within_folder(self) -> bool:
+        has_same_parent = parent_of(self.source.path) == parent_of(self.target.path)
+        return self.target.exists and self.is_within_bucket and has_same_parent
 
-    async def _start(self, asked: Request) -> Record:
-        run = self._service.draft(asked)
-        await run.authorize()
-        account = self._request.node.s3.catalog.account(run.record.owner)
-        run.record.owner_name = account.name if account else NODE_ADMIN
-        await self._service.start(run.record, self._seconds)
-        return run.record
+    @property
+    def may_be_save(self) -> bool:
+        """Whether the names suggest that a program is saving a document by renaming."""
+        headers = type_headers(self.target)
+        return self.is_move and saving.may_be_save(self.source, self.target, headers)
 
-    async def _finish(self, record: Record) -> None:
-        """Wait for a job. If it falls short, its report stays in the console."""
-        await self._service.wait(record, self._seconds)
-        if record.is_active:
-            raise DavError(423, "The work on this folder goes on. The console shows its progress.")
-        _require_success(record)
-        await self._service.dismiss(record)
-
-    async def delete(self, folder: Name) -> None:
-        bucket, chosen = folder.files.bucket.id, Selection.of_keys([folder.key])
-        asked = Request(Kind.DELETE, self._request.principal, bucket, bucket, chosen)
-        if (earlier := self._active(asked)) is not None:  # It leaves the files added since.
-            await self._finish(earlier)
-        await self._finish(await self._start(asked))
-
-    def _draft(self, kind: Kind, source: Name, target: Name) -> Run:
-        """If the source has gone, the destination says whether it was a file."""
-        end = b"" if (source if source.exists else target).version else b"/"
-        buckets = source.files.bucket.id, target.files.bucket.id
-        chosen = Selection((Item(source.path + end, target.path + end),))
-        return self._service.draft(Request(kind, self._request.principal, *buckets, chosen))
-
-    async def transfer_folder(self, kind: Kind, source: Name, target: Name, replace: bool) -> None:
-        """Only a first request replaces a folder. Any other merges, and replaces no file."""
-        run = self._draft(kind, source, target)
-        asked = run.record.request
-        if (earlier := self._active(asked)) is not None:
-            await self._finish(earlier)
-            if await _is_still_there(kind, source):
-                await self._finish(await self._start(asked._replace(is_repeat=True)))
-        elif source.exists or not (target.exists and run.notes.is_unanswered):
-            source.files.require_shown(source)
-            await run.authorize()
-            if target.exists and not replace:
-                raise PreconditionFailed("The destination exists.")
-            if kind is Kind.MOVE and (await run.plan()).undecided:
-                raise self._service.hindrance(asked) or DavError(403, _UNDECIDED)
-            is_repeat = target.is_folder and run.notes.may_repeat
-            if target.exists and not is_repeat:
-                await self._make_way(self._service.draft(asked._replace(replace=True)), target)
-            await self._finish(await self._start(asked._replace(is_repeat=is_repeat)))
-        if not has_left(self._request.http.protocol):
-            await run.notes.write(is_answered=True)
-
-    async def transfer_file(self, kind: Kind, source: Name, target: Name, replace: bool) -> None:
-        """Programs save by moving between the same two names again and again, so a file is noted
-        only if its client has not seen the end."""
-        run, headers = self._draft(kind, source, target), type_headers(target)
-        if (record := self._active(asked := run.record.request)) is not None:
-            await self._finish(record)
-            if await _is_still_there(kind, source):
-                raise PreconditionFailed(_ALREADY_MOVED)
-            return
-        is_save = kind is Kind.MOVE and saving.may_be_save(source, target, headers)
-        if target.exists and not replace:
+    def check_overwrite(self) -> None:
+        """Raise PreconditionFailed if the destination exists and the client wants to keep it."""
+        if self.target.exists and not self.may_replace:
             raise PreconditionFailed("The destination exists.")
-        if target.exists and run.notes.may_repeat:
-            raise PreconditionFailed(_ALREADY_MOVED)
-        if target.is_folder:
-            await _require_not_hidden(target)
-            await target.files.require_delete(target.key)
-            if not await target.files.is_empty(target.key):
-                raise DavError(403, "A file can't replace a folder that is not empty.")
-        if not is_save and await self._needs_job(run, source, target):
-            record = await self._start(asked._replace(replace=replace, is_repeat=kind is Kind.COPY))
-            await self._service.wait(record, self._seconds)
-        elif kind is Kind.MOVE:
-            await saving.move(source, target, replace, headers)
-        else:
-            await source.files.copy(source.key, target.files, target.path, replace=replace)
-        if target.is_folder:
-            await _remove_key(target)
-        if has_left(self._request.http.protocol) or (record and record.is_active):
-            is_beside = place_of(source.files, parent_of(source.path)) == place_of(
-                target.files, parent_of(target.path)
-            )
-            if not (is_save or (is_beside and target.exists)):
-                await run.notes.write(is_answered=True)
-        if record is not None:
-            await self._finish(record)
 
-    async def _needs_job(self, run: Run, source: Name, target: Name) -> bool:
-        asked, version = run.record.request, source.version
-        if version is None or not self._service.services.storage.tables.linearizable:
-            return False
-        is_move = asked.kind is Kind.MOVE
-        if is_move and asked.source == asked.target:
-            is_slow = await saving.has_long_history(source)
-        else:
-            is_encrypted = version.meta.encryption or encrypts_by_default(target.files.bucket)
-            is_slow = bool(is_encrypted) and version.size > _ENCRYPTED_BYTES_MAX
-        if not (is_slow or (is_move and run.shared_with())):
-            return False
-        # What a job would refuse moves without its old versions and links.
-        await (trial := self._service.draft(asked._replace(replace=True))).preview(0)
-        return not (trial.record.total.failed or (is_move and (await run.plan()).undecided))
-
-    async def _make_way(self, run: Run, target: Name) -> None:
-        """Delete the destination, unless the job that is to replace it would fail."""
-        if (hindrance := self._service.hindrance(run.record.request)) is not None:
-            raise hindrance
-        await _require_not_hidden(target)
-        if not await run.preview(int(self._seconds * 1e6)):
-            raise DavError(403, "This folder is too large to replace another. Delete that first.")
-        if run.record.stop is Stop.QUOTA:
-            raise QuotaExceeded
-        for problem in run.record.total.problems:
-            raise not_transferred(problem.reason, problem.message)
-        if target.is_folder and run.notes.may_repeat:  # Another request has begun it meanwhile.
-            raise DavError(423, "This folder is being moved or copied already.")
-        await (self.delete(target) if target.is_folder else _remove(self._request, target))
+    def as_work(self, principal: Principal) -> Request:
+        """Return the request for a job that makes this transfer and replaces no file."""
+        source = self.source
+        target = self.target
+        # If an earlier request has moved the source, the destination says whether it was a file.
+        is_file = source.is_file if source.exists else target.is_file
+        suffix = b"" if is_file else b"/"
+        chosen = Selection((Item(source.path + suffix, target.path + suffix),))
+        kind = Kind.MOVE if self.is_move else Kind.COPY
+        return Request(kind, principal, source.files.bucket.id, target.files.bucket.id, chosen)
 
 
-async def _is_still_there(kind: Kind, source: Name) -> bool:
-    """Return whether the job of an earlier request has left something that this one is to move.
+async def move_or_copy(request: DavRequest) -> HttpResponse:
+    """Handle a MOVE or COPY. The folder around a moved name stays, even if it becomes empty."""
+    transfer = await _read_transfer(request)
+    source = transfer.source
+    target = transfer.target
+    await _check_transfer(request, transfer)
 
-    That job does not see a file that was written behind its position.
-    """
-    if kind is not Kind.MOVE or not source.exists:
-        return False
-    if source.is_folder:
-        return not await source.files.is_empty(source.key)
-    return (await source.files.locate(source.path)).exists
+    if _copies_folder_without_files(request, transfer):
+        await _create_empty_folder(request, transfer)
+    elif _moves_placeholder_onto_file(request, transfer):
+        await _delete_placeholder(source)
+    elif request.failed_uploads.forbids_replacing(request.key.id, target, source, request.now_s):
+        raise DavError(403, SAVE_HAS_FAILED)
+    elif source.is_file:
+        await _transfer_file(await Jobs.of(request), transfer)
+    else:
+        await _transfer_folder(await Jobs.of(request), transfer)
 
-
-def _require_success(record: Record) -> None:
-    stop = record.stop
-    if stop not in (None, Stop.OBSTACLES):
-        text = record.message or translate("en", f"folders.stop_{stop}")
-        raise DavError(_OF_STOP.get(stop or Stop.ERROR, 403), text)
-    for problem in record.report.problems:
-        if problem.reason == Reason.GONE:  # It exists on the drive only because it was given.
-            raise DavError(403, "This folder has nothing to move or copy.")
-        raise not_transferred(problem.reason, problem.message)
-
-
-async def _require_not_hidden(name: Name) -> None:
-    if name.is_folder and await name.files.only_looks_empty(name.key):
-        raise DavError(403, _HIDDEN)
+    if transfer.is_move:
+        request.end_locks(source)
+        await source.files.keep_parent(source.key)
+    return HttpResponse(204 if target.exists else 201)
 
 
-async def _remove(request: DavRequest, name: Name, *, is_conditional: bool = False) -> None:
-    """An empty folder gets no job, so that the bin shows a client's `rm -r` as one deletion."""
-    await _require_not_hidden(name)
-    if name.is_folder and not await name.files.is_empty(name.key):
-        return await (await _Jobs.of(request)).delete(name)
-    await _remove_key(name, request.condition(name) if is_conditional and name.version else None)
-
-
-async def _remove_key(name: Name, condition: WriteCondition | None = None) -> None:
-    (result,) = await name.files.delete([name.key], condition)
-    if isinstance(result, CallerError):
-        raise result
-
-
-def _require_saved(request: DavRequest, name: Name, by: Name | None = None) -> None:
-    """Refuse to delete a file, or to replace it `by` an empty one, after its save has failed.
-
-    rclone then deletes the file. A mount hides the error, so that the editor finishes its save.
-    """
-    if not (name.version and name.version.size) or (by and by.version and by.version.size):
-        return
-    for _, _, path, _ in request.failed_beside(by or name):
-        is_related = saving.is_backup(path, name.path) or path.startswith(name.path)
-        if path == by.path if by else is_related:
-            raise DavError(403, "Saving this file has just failed, so it is kept for one minute.")
-
-
-def _end_locks(request: DavRequest, name: Name) -> None:
-    for lock in request.locks_on(name, removes=True):
-        if lock.place.startswith(place_of(name.files, name.path)):
-            request.locks.end(lock, may_return=True)  # The name may get its new file next.
-
-
-async def delete(request: DavRequest) -> HttpResponse:
-    name = await request.changeable(request.target)
-    await name.files.require_delete(name.key, request.condition(name))
-    if not name.exists:
-        name.files.require_shown(name)
-    if name.is_folder:
-        request.depth()
-    await request.check_conditions(name)
-    request.require_unlocked(name, removes=True)
-    _require_saved(request, name)
-    is_single = name.version or await name.files.is_empty(name.key)
-    if not (is_single and (await saving.discard(name) or await saving.return_backup(name))):
-        await _remove(request, name, is_conditional=True)
-    _end_locks(request, name)
-    await name.files.keep_parent(name.key)
-    return HttpResponse(204)
+async def _read_transfer(request: DavRequest) -> _Transfer:
+    """Return what the request asks for. The source may be missing, as after an earlier move."""
+    overwrite = (request.header("overwrite") or "T").strip().upper()
+    if overwrite not in ("T", "F"):
+        raise DavError(400, "The header Overwrite must be T or F.")
+    source = await request.changeable(request.target)
+    target = await _destination(request, source)
+    is_move = request.http.method == "MOVE"
+    return _Transfer(source, target, is_move=is_move, may_replace=overwrite == "T")
 
 
 async def _destination(request: DavRequest, source: Name) -> Name:
-    if not (url := request.header("destination")):
+    """Return the name in the Destination header. Refuse one that overlaps with the source."""
+    url = request.header("destination")
+    if not url:
         raise DavError(400, "The header Destination is missing.")
-    target = await request.changeable(spelled := Target.parse(url))
-    here, there = place_of(source.files, source.path), place_of(target.files, target.path)
-    if here == there and spelled.path != request.target.path:  # Only the Unicode form changes.
-        target = Name(target.files, parent_of(source.path) + spelled.path.rpartition(b"/")[2])
-        there = place_of(target.files, target.path)
-    if here.startswith(there) or there.startswith(here):
+    spelled = Target.parse(url)
+    target = await request.changeable(spelled)
+    source_place = place_of(source.files, source.path)
+
+    # A name is found in any Unicode form. If another spelling leads to the source itself, the
+    # client wants to change only that form, and so the new name is taken as it is spelled.
+    leads_to_source = place_of(target.files, target.path) == source_place
+    if leads_to_source and spelled.path != request.target.path:
+        last_name = spelled.path.removeprefix(parent_of(spelled.path))
+        target = Name(target.files, parent_of(source.path) + last_name)
+
+    target_place = place_of(target.files, target.path)
+    if source_place.startswith(target_place) or target_place.startswith(source_place):
         raise DavError(403, "The destination is the source, contains it, or lies inside it.")
     await request.require_parent(target, as_folder=source.is_folder)
     return target
 
 
-def _is_placeholder(request: DavRequest, name: Name) -> bool:
-    """davfs2 renames a new file before it uploads the content, which can take until the document
-    is closed. The empty file of its LOCK must not replace the last saved version meanwhile."""
-    return any(name.version and lock.placeholder == name.version.id for lock in request.held)
-
-
-async def transfer(request: DavRequest) -> HttpResponse:
-    is_move = request.http.method == "MOVE"
-    if (overwrite := (request.header("overwrite") or "T").strip().upper()) not in ("T", "F"):
-        raise DavError(400, "The header Overwrite must be T or F.")
-    source, replace = await request.changeable(request.target), overwrite == "T"
-    target, files = await _destination(request, source), source.files
-    if (is_move or source.is_folder) and not request.node.admin.storage.tables.linearizable:
+async def _check_transfer(request: DavRequest, transfer: _Transfer) -> None:
+    """Raise unless the consistency mode, the rights, the conditions and the locks allow it."""
+    source = transfer.source
+    target = transfer.target
+    needs_conditional_writes = transfer.is_move or source.is_folder
+    if needs_conditional_writes and not request.node.admin.storage.tables.linearizable:
         raise DavError(403, "This needs consistency_mode = consistent.")
-    names = source.key, target.files, target.path + b"/" * source.is_folder
-    await files.require_transfer(*names, is_move=is_move, replace=replace)
+    new_key = target.path + b"/" if source.is_folder else target.path
+    await source.files.require_transfer(
+        source.key, target.files, new_key, is_move=transfer.is_move, replace=transfer.may_replace
+    )
     await request.check_conditions(source, target)
-    request.require_unlocked(target, removes=target.is_folder)
-    if is_move:
-        request.require_unlocked(source, removes=True)
-    is_shallow = source.is_folder and request.depth(*(() if is_move else ("0",))) == "0"
-    if is_shallow:
-        if target.exists and not replace:
-            raise PreconditionFailed("The destination exists.")
-        if target.exists:
-            await _remove(request, target)
-        await target.files.write(target.path + b"/", EmptyBody(), ())
-    elif is_move and replace and target.version and _is_placeholder(request, source):
-        if not await saving.discard(source, is_temporary=True):
-            await _remove(request, source)
+    request.require_unlocked(target, deletes=target.is_folder)
+    if transfer.is_move:
+        request.require_unlocked(source, deletes=True)
+
+
+async def _has_more_to_move(transfer: _Transfer) -> bool:
+    """Return whether the job of an earlier request has left something that this one is to move.
+
+    That job does not see a file that was written behind its position.
+    """
+    source = transfer.source
+    if not transfer.is_move or not source.exists:
+        return False
+    if source.is_folder:
+        return not await source.files.is_empty(source.key)
+    source_now = await source.files.locate(source.path)
+    return source_now.exists
+
+
+# --- folders
+
+
+def _copies_folder_without_files(request: DavRequest, transfer: _Transfer) -> bool:
+    """Return whether this is a folder's COPY with `Depth: 0`. Refuse a folder's invalid Depth."""
+    if not transfer.source.is_folder:
+        return False
+    if transfer.is_move:
+        request.require_depth("infinity")
+        return False
+    return request.require_depth("0", "infinity") == "0"
+
+
+async def _create_empty_folder(request: DavRequest, transfer: _Transfer) -> None:
+    """Make the destination an empty folder, and delete what is there if the client allows it."""
+    target = transfer.target
+    transfer.check_overwrite()
+    if target.exists:
+        await delete_name(request, target)
+    await target.files.write(target.path + b"/", EmptyBody(), ())
+
+
+async def _transfer_folder(jobs: Jobs, transfer: _Transfer) -> None:
+    """Transfer a folder, or complete the same transfer that an earlier request has begun.
+
+    A missing source is handled here too, because that earlier request may have moved it.
+    """
+    work = transfer.as_work(jobs.request.principal)
+    draft = jobs.service.draft(work)
+    earlier = jobs.active(work)
+    if earlier is not None:
+        await jobs.finish(earlier)
+        if await _has_more_to_move(transfer):
+            await jobs.run(work._replace(is_repeat=True))
+    elif not _lacks_only_its_answer(transfer, draft):
+        await _replace_or_merge_folder(jobs, transfer, draft)
+    # A client that has left will ask again, so its note must stay unanswered.
+    if not has_left(jobs.request.http.protocol):
+        await draft.notes.write(is_answered=True)
+
+
+def _lacks_only_its_answer(transfer: _Transfer, draft: Run) -> bool:
+    """Return whether an earlier request has moved everything, but its client was never told."""
+    has_moved = not transfer.source.exists and transfer.target.exists
+    return has_moved and draft.notes.is_unanswered
+
+
+async def _replace_or_merge_folder(jobs: Jobs, transfer: _Transfer, draft: Run) -> None:
+    """Transfer a folder by a new job.
+
+    A first request deletes the destination. One that may be a repetition merges into it instead,
+    because the destination may hold the only copy of files that have been moved already.
+    """
+    work = draft.record.request
+    target = transfer.target
+    transfer.source.files.require_shown(transfer.source)
+    await draft.authorize()
+    transfer.check_overwrite()
+    if await _needs_decision_on_sharing(transfer, draft):
+        # If another job is in the way, the client is told that first, and can try again.
+        _require_no_hindrance(jobs, work)
+        raise DavError(403, _UNDECIDED)
+    is_repeat = target.is_folder and draft.notes.may_repeat
+    if target.exists and not is_repeat:
+        await _delete_destination(jobs, work, target)
+    await jobs.run(work._replace(is_repeat=is_repeat))
+
+
+async def _needs_decision_on_sharing(transfer: _Transfer, draft: Run) -> bool:
+    """Return whether a person must choose what becomes of grants or links. A drive can't ask."""
+    if not transfer.is_move:
+        return False
+    plan = await draft.plan()
+    return bool(plan.undecided)
+
+
+def _require_no_hindrance(jobs: Jobs, work: Request) -> None:
+    """Raise if the jobs that are active would keep this one from starting."""
+    hindrance = jobs.service.hindrance(work)
+    if hindrance is not None:
+        raise hindrance
+
+
+async def _delete_destination(jobs: Jobs, work: Request, target: Name) -> None:
+    """Delete what a folder is to replace. Raise instead if the folder's job would then fail."""
+    # The destination's files will be gone, so the trial must not count them as obstacles.
+    trial = jobs.service.draft(work._replace(replace=True))
+    _require_no_hindrance(jobs, trial.record.request)
+    if target.is_folder:
+        await refuse_if_only_looks_empty(target)
+    await _require_clean_preview(trial, jobs.seconds_left)
+    if not target.is_folder:
+        await delete_key(target)
+        return
+    if trial.notes.may_repeat:  # Another request has begun this transfer during the preview.
+        raise DavError(423, "This folder is being moved or copied already.")
+    await delete_by_job(jobs, target)
+
+
+async def _require_clean_preview(trial: Run, seconds: float) -> None:
+    """Raise unless a preview finds within this time that the job can handle every file."""
+    has_checked_all = await trial.preview(int(seconds * 1e6))
+    if not has_checked_all:
+        raise DavError(403, "This folder is too large to replace another. Delete that first.")
+    if trial.record.stop is Stop.QUOTA:
+        raise QuotaExceeded
+    problems = trial.record.total.problems
+    if problems:
+        raise not_transferred(problems[0].reason, problems[0].message)
+
+
+# --- files
+
+
+def _moves_placeholder_onto_file(request: DavRequest, transfer: _Transfer) -> bool:
+    """Return whether the empty file that this client's LOCK has created would replace a file.
+
+    davfs2 renames a new file before it uploads the content, which can take until the document is
+    closed. The last saved version must stay the current one meanwhile.
+    """
+    version = transfer.source.version
+    replaces_file = transfer.is_move and transfer.may_replace and transfer.target.is_file
+    if version is None or not replaces_file:
+        return False
+    return any(lock.placeholder == version.id for lock in request.held_locks)
+
+
+async def _delete_placeholder(placeholder: Name) -> None:
+    """Delete the empty file of a LOCK, if possible without leaving it in the bin."""
+    if not await saving.discard(placeholder, Occasion.PLACEHOLDER_MOVED):
+        await delete_key(placeholder)
+
+
+async def _transfer_file(jobs: Jobs, transfer: _Transfer) -> None:
+    """Transfer a file, or wait for the job that an earlier request has started for the same."""
+    work = transfer.as_work(jobs.request.principal)
+    draft = jobs.service.draft(work)
+    earlier = jobs.active(work)
+    if earlier is not None:
+        await jobs.finish(earlier)
+        if await _has_more_to_move(transfer):
+            raise PreconditionFailed(_ALREADY_MOVED)
+        return
+
+    await _check_destination_of_file(transfer, draft)
+    job = None
+    if await _needs_job(jobs, transfer, draft):
+        # With `is_repeat`, a file counts as copied if the destination has the same content.
+        work = work._replace(replace=transfer.may_replace, is_repeat=not transfer.is_move)
+        job = await jobs.start(work)
+        await jobs.wait(job)
     else:
-        _require_saved(request, target, by=source)
-        jobs = await _Jobs.of(request)
-        act = jobs.transfer_file if source.version else jobs.transfer_folder
-        await act(Kind.MOVE if is_move else Kind.COPY, source, target, replace)
-    if is_move:
-        _end_locks(request, source)
-        await files.keep_parent(source.key)
-    return HttpResponse(204 if target.exists else 201)
+        await _transfer_without_job(transfer)
+    if transfer.target.is_folder:  # The marker of the empty folder would hide the file.
+        await delete_key(transfer.target)
+    if _must_refuse_repetition(jobs.request, transfer, job):
+        # A note that counts as answered lapses by itself.
+        await draft.notes.write(is_answered=True)
+    if job is not None:
+        await jobs.finish(job)
+
+
+async def _check_destination_of_file(transfer: _Transfer, draft: Run) -> None:
+    """Raise unless the destination is free, or is a file or empty folder that may be replaced."""
+    target = transfer.target
+    transfer.check_overwrite()
+    if target.exists and draft.notes.may_repeat:
+        raise PreconditionFailed(_ALREADY_MOVED)
+    if target.is_folder:
+        await refuse_if_only_looks_empty(target)
+        await target.files.require_delete(target.key)
+        if not await target.files.is_empty(target.key):
+            raise DavError(403, "A file can't replace a folder that is not empty.")
+
+
+async def _needs_job(jobs: Jobs, transfer: _Transfer, draft: Run) -> bool:
+    """Return whether a file gets a job, which can outlast the request and moves share links."""
+    if transfer.may_be_save:  # The history and the links stay with the document's name.
+        return False
+    if not jobs.service.services.storage.tables.linearizable:  # A job needs conditional writes.
+        return False
+    if not await _may_take_long(transfer):
+        moves_links = transfer.is_move and draft.shared_with()
+        if not moves_links:
+            return False
+    # A file that a job would refuse is moved without one. Old versions or links then stay behind.
+    trial = jobs.service.draft(draft.record.request._replace(replace=True))
+    await trial.preview(0)
+    if trial.record.total.failed:
+        return False
+    return not await _needs_decision_on_sharing(transfer, draft)
+
+
+async def _may_take_long(transfer: _Transfer) -> bool:
+    """Return whether a file has many versions to rename, or much content to encrypt again."""
+    if transfer.is_move and transfer.is_within_bucket:
+        return await saving.has_long_history(transfer.source)
+    version = transfer.source.version
+    assert version is not None
+    is_encrypted = version.meta.encryption or encrypts_by_default(transfer.target.files.bucket)
+    return bool(is_encrypted) and version.size > _ENCRYPTED_BYTES_MAX
+
+
+async def _transfer_without_job(transfer: _Transfer) -> None:
+    source = transfer.source
+    target = transfer.target
+    if transfer.is_move:
+        await saving.move(source, target, type_headers(target), replace=transfer.may_replace)
+    else:
+        await source.files.copy(source.key, target.files, target.path, replace=transfer.may_replace)
+
+
+def _must_refuse_repetition(request: DavRequest, transfer: _Transfer, job: Record | None) -> bool:
+    """Return whether a file's move needs a note, which keeps a repetition from replacing the file.
+
+    Programs save by moving between the same two names again and again. So there is a note only if
+    the client will not see this request succeed, and never for what looks like a save.
+    """
+    is_unfinished = job is not None and job.is_active
+    client_may_repeat = has_left(request.http.protocol) or is_unfinished
+    if not client_may_repeat:
+        return False
+    return not (transfer.may_be_save or transfer.replaces_within_folder)

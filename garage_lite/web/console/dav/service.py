@@ -6,7 +6,7 @@ The response is written as S3's are, straight to the transport, so a download co
 from __future__ import annotations
 
 import logging
-from collections import deque
+from collections.abc import Callable
 from contextlib import closing
 from typing import Final, cast
 
@@ -19,17 +19,14 @@ from garage_lite.core.store.files.transfer import NotTransferred
 from garage_lite.core.store.notifications import ORIGIN
 from garage_lite.web.admin.request_log import ADDRESS, KEY, NOTE, STREAMED
 from garage_lite.web.admin.service import has_left
-from garage_lite.web.console.dav import content, locking, moves, properties
+from garage_lite.web.console.dav import content, deleting, locking, moves, propfind, proppatch
+from garage_lite.web.console.dav.challenged_uploads import ChallengedUpload, ChallengedUploads
+from garage_lite.web.console.dav.credentials import repeats_upload
 from garage_lite.web.console.dav.errors import DavError, error_response
+from garage_lite.web.console.dav.failed_uploads import FailedUploads
 from garage_lite.web.console.dav.locks import Locks
-from garage_lite.web.console.dav.login import Logins, repeats_upload
-from garage_lite.web.console.dav.request import (
-    REPEAT_SECONDS,
-    DavRequest,
-    FailedUpload,
-    SeenBody,
-    is_finder,
-)
+from garage_lite.web.console.dav.login import Logins, credentials_of, is_upload
+from garage_lite.web.console.dav.request import DavRequest, is_finder
 from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.state.context import HEADERS, Console
 from garage_lite.web.http.discard import discard_body
@@ -49,28 +46,28 @@ HANDLERS: Final = {
     "HEAD": content.get,
     "PUT": content.put,
     "MKCOL": content.make_folder,
-    "PROPFIND": properties.find,
-    "PROPPATCH": properties.patch,
-    "DELETE": moves.delete,
-    "COPY": moves.transfer,
-    "MOVE": moves.transfer,
+    "PROPFIND": propfind.find,
+    "PROPPATCH": proppatch.patch,
+    "DELETE": deleting.delete,
+    "COPY": moves.move_or_copy,
+    "MOVE": moves.move_or_copy,
     "LOCK": locking.lock,
     "UNLOCK": locking.unlock,
 }
 _ALLOW: Final = ("Allow", ", ".join(["OPTIONS", *HANDLERS]))
-_OWN_HEADERS: Final = {
+_DAV_HEADERS: Final = {
     "Content-Security-Policy": SANDBOX,
     "Cache-Control": "private, no-cache",
     "DAV": "1, 2",
     "MS-Author-Via": "DAV",
 }
-_COMMON: Final = "".join(f"{name}: {text}\r\n" for name, text in (HEADERS | _OWN_HEADERS).items())
+_COMMON: Final = "".join(f"{name}: {text}\r\n" for name, text in (HEADERS | _DAV_HEADERS).items())
 
 
 class _Sent(web.StreamResponse):
     """Tells aiohttp about a response that has been written."""
 
-    def __init__(self, status: int, stays_open: bool) -> None:
+    def __init__(self, status: int, *, stays_open: bool) -> None:
         super().__init__(status=status)
         self._stays_open = stays_open
 
@@ -89,22 +86,39 @@ class Drive:
     """The WebDAV server. Each process has at most one."""
 
     def __init__(self, console: Console) -> None:
-        self._console, self._logins = console, Logins(console)
+        self._console = console
+        self._logins = Logins(console)
         self._locks = Locks(console.entropy.token(3))
-        self._challenged = deque[SeenBody](maxlen=2048)  # Each takes up to 500 bytes.
-        self._failed = deque[FailedUpload](maxlen=256)
+        self._challenged_uploads = ChallengedUploads()
+        self._failed_uploads = FailedUploads()
 
     async def serve(self, request: web.BaseRequest) -> web.StreamResponse:
-        http, node, clock = exchange_of(request), self._console.node, self._console.clock
-        request[KEY], begun_us = NOBODY, clock.monotonic_us()
-        origin = hash((request.get(ADDRESS), request.headers.get("User-Agent"), request.path))
-        now_s = self._console.now_s
-        known = (each.origin for each in self._challenged if not 0 < each.until_s <= now_s)
-        if repeats_upload(request) and origin not in known:
-            # The node has restarted since the challenge, or the client has another address.
-            self._challenged.append(SeenBody(origin, now_s + REPEAT_SECONDS, 1))
+        """Answer a request, and count it in the node's statistics."""
+        http = exchange_of(request)
+        node = self._console.node
+        clock = self._console.clock
+        request[KEY] = NOBODY
+        begun_us = clock.monotonic_us()
+        if repeats_upload(credentials_of(request), request.path):
+            self._challenged_uploads.add_if_forgotten(_origin_of(request), self._console.now_s)
+        reply = await self._reply_to(request, http)
+        ready_us = clock.monotonic_us() - begun_us
+
+        challenged = self._remember_if_challenged(request, reply)
+        may_stay_open = await self._send(request, http, reply)
+        await self._drain_body(request, challenged)
+        if node is not None:
+            _status, sent_bytes = request[STREAMED]
+            counts = node.history.console_requests
+            counts.record(("webdav",), reply.status, ready_us)
+            counts.received_bytes += request.content.total_bytes
+            counts.sent_bytes += sent_bytes
+        return _Sent(reply.status, stays_open=may_stay_open and request.content.is_eof())
+
+    async def _reply_to(self, request: web.BaseRequest, http: HttpExchange) -> HttpResponse:
+        """Return the response of the handler, or that for its error."""
         try:
-            reply = await self._handle(request, http, origin)
+            reply = await self._handle(request, http)
         except Exception as error:
             if isinstance(error, ConnectionError) and has_left(request):
                 raise
@@ -113,72 +127,98 @@ class Drive:
             request[NOTE] = reply.error_code
         if reply.status == 405 or request.method == "OPTIONS":
             reply.headers.append(_ALLOW)
-        ready_us = clock.monotonic_us() - begun_us
-        response = await self._send(request, http, reply, origin)
-        if node is not None:
-            counts = node.history.console_requests
-            counts.record(("webdav",), reply.status, ready_us)
-            counts.received_bytes += request.content.total_bytes
-            counts.sent_bytes += request[STREAMED][1]
-        return response
+        return reply
 
-    async def _send(
-        self, request: web.BaseRequest, http: HttpExchange, reply: HttpResponse, origin: int
-    ) -> web.StreamResponse:
-        common = f"{_COMMON}Date: {http_date(self._console.clock.now_ms() // 1000)}\r\n"
-        stays_open = http.may_keep_alive() and http.payload.exception() is None
-        seen = SeenBody(origin, self._console.now_s + REPEAT_SECONDS, request.content_length or 0)
-        if reply.status == 401 and http.method == "PUT" and request.body_exists:
-            self._challenged.append(seen)
-        try:
-            sent = await send(
-                http.protocol,
-                reply,
-                keep_alive=stays_open,
-                common=common,
-                with_body=http.method != "HEAD",
-            )
-        except ConnectionError:
-            request[NOTE], sent, stays_open = CLIENT_GONE, reply.streamed_bytes, False
-        except Exception as error:  # `send` has aborted the connection.
-            _log_failure(request, error)
-            request[NOTE], sent, stays_open = BROKEN_OFF, reply.streamed_bytes, False
-        request[STREAMED] = reply.status, sent
-        # Windows sends the whole body before it reads a refusal, also one that asks for the login.
-        connection = cast(BoundedConnection, request.protocol)
-        await discard_body(connection, request.content, observe := len if seen.size else seen.add)
-        if request.content.is_eof() and request.content.exception() is None:
-            observe(request.content.read_nowait())  # A short body has arrived with its headers.
-        if not seen.size and request.content.is_eof():
-            seen.until_s = 0  # The file really is empty.
-        elif seen.until_s:  # The body may have taken long.
-            seen.until_s = self._console.now_s + REPEAT_SECONDS
-        return _Sent(reply.status, stays_open and request.content.is_eof())
-
-    async def _handle(self, request: web.BaseRequest, http: HttpExchange, by: int) -> HttpResponse:
-        if request.path == "/":
+    async def _handle(self, request: web.BaseRequest, http: HttpExchange) -> HttpResponse:
+        """Log a request in, and call the handler of its method."""
+        if request.path == "/":  # Office asks with OPTIONS whether this server speaks WebDAV.
             return HttpResponse()
-        if (node := self._console.node) is None or not node.s3.has_layout():
+        node = self._console.node
+        if node is None or not node.s3.has_layout():
             raise Unavailable("The node is not running yet.")
-        store, key = node.s3, await self._logins.key_of(request, node.s3.catalog)
+        store = node.s3
+        key = await self._logins.key_of(request, store.catalog)
         store.key_uses[key.id] = store.clock.now_us(), request.get(ADDRESS, "")
         if request.method == "OPTIONS":
             return HttpResponse()
-        if (handler := HANDLERS.get(request.method)) is None:
+        handler = HANDLERS.get(request.method)
+        if handler is None:
             raise DavError(405, "A drive does not support this method.")
         if http.message.chunked:
             check_coding(http)
+
         environment = Environment(store.clock, store.settings.trusted_proxies)
         client = environment.client(request, joined(request.headers))
         ORIGIN.set(EventOrigin(key.id, client.address or ""))
         principal = Principal(Kind.KEY, client, key.id)
-        with closing(DavRequest(node, self._locks, http, key, principal)) as asked:
-            asked.challenged = [each for each in self._challenged if each.origin == by]
-            asked.failed = self._failed
-            return await handler(asked)
+        with closing(DavRequest(node, self._locks, http, key, principal)) as dav_request:
+            dav_request.challenged_uploads = self._challenged_uploads.of(_origin_of(request))
+            dav_request.failed_uploads = self._failed_uploads
+            return await handler(dav_request)
+
+    def _remember_if_challenged(
+        self, request: web.BaseRequest, reply: HttpResponse
+    ) -> ChallengedUpload | None:
+        """Record an upload that gets a login challenge, so that its repetition can be checked."""
+        if reply.status != 401 or not is_upload(request):
+            return None
+        size_min = request.content_length or 0
+        return self._challenged_uploads.add(_origin_of(request), size_min, self._console.now_s)
+
+    async def _send(
+        self, request: web.BaseRequest, http: HttpExchange, reply: HttpResponse
+    ) -> bool:
+        """Write the response, and return whether the connection may stay open."""
+        common = f"{_COMMON}Date: {http_date(self._console.clock.now_ms() // 1000)}\r\n"
+        keep_alive = http.may_keep_alive() and http.payload.exception() is None
+        try:
+            sent_bytes = await send(
+                http.protocol,
+                reply,
+                keep_alive=keep_alive,
+                common=common,
+                with_body=http.method != "HEAD",
+            )
+        except ConnectionError:
+            request[NOTE] = CLIENT_GONE
+        except Exception as error:  # `send` has aborted the connection.
+            _log_failure(request, error)
+            request[NOTE] = BROKEN_OFF
+        else:
+            request[STREAMED] = reply.status, sent_bytes
+            return keep_alive
+        request[STREAMED] = reply.status, reply.streamed_bytes
+        return False
+
+    async def _drain_body(
+        self, request: web.BaseRequest, challenged: ChallengedUpload | None
+    ) -> None:
+        """Read the rest of a request's body, and measure a challenged one that has no length.
+
+        Windows sends the whole body before it reads a refusal, also one that asks for the login.
+        """
+        stream = request.content
+        observe: Callable[[bytes], None] = _ignore
+        if challenged is not None and challenged.body.size == 0:
+            observe = challenged.body.add
+        await discard_body(cast(BoundedConnection, request.protocol), stream, observe)
+        if stream.is_eof() and stream.exception() is None:
+            observe(stream.read_nowait())  # A short body has arrived with its headers.
+        if challenged is not None:
+            challenged.end_body(self._console.now_s, is_complete=stream.is_eof())
+
+
+def _ignore(data: bytes) -> None:
+    """Do nothing with a piece of a body."""
+
+
+def _origin_of(request: web.BaseRequest) -> int:
+    """Return a hash of the client and the path, which is the same before and after a login."""
+    return hash((request.get(ADDRESS), request.headers.get("User-Agent"), request.path))
 
 
 def _log_failure(request: web.BaseRequest, error: Exception) -> None:
+    """Log a fault of the node or a bug. A client's mistake appears only in the request's line."""
     if isinstance(error, NodeError):
         log.warning("%s of a drive: %s: %s", request.method, type(error).__name__, error)
     elif not isinstance(error, CallerError | DavError | S3Error | NotTransferred):

@@ -19,10 +19,10 @@ import asyncio, os
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.workers.folders import run, tasks
-from garage_lite.web.console.dav import moves, properties
+from garage_lite.web.console.dav import jobs, propfind
 
-moves.WAIT_SECONDS, run.RETRY_SECONDS, run.RETRY_SECONDS_MAX = 1, 0.05, 0.05
-tasks.Task.width, properties.LIST_KEYS_MAX, properties._PAGE_ENTRIES_MIN = 1, 3, 3
+jobs.WAIT_SECONDS, run.RETRY_SECONDS, run.RETRY_SECONDS_MAX = 1, 0.05, 0.05
+tasks.Task.width, propfind.LIST_KEYS_MAX, propfind._PAGE_ENTRIES_MIN = 1, 3, 3
 act, objects = tasks.Transfer.act, Listing.objects
 
 def check(key):
@@ -32,7 +32,7 @@ def check(key):
 tasks.Transfer.act = lambda self, all, **more: check(all[0].key) or act(self, all, **more)
 Listing.objects = lambda *all, **more: check(more.get("after", b"")) or objects(*all, **more)
 
-settle, active = run.Run._settle, moves._Jobs._active
+settle, active = run.Run._settle, jobs.Jobs.active
 
 async def settle_when_joined(self):
     while os.path.exists({ending!r}):
@@ -45,7 +45,7 @@ def join(self, asked):
         os.unlink({ending!r})
     return record
 
-run.Run._settle, moves._Jobs._active = settle_when_joined, join
+run.Run._settle, jobs.Jobs.active = settle_when_joined, join
 """
 
 

@@ -1,0 +1,74 @@
+"""Keeps the last saved content of a file for one minute after its upload has failed. Pure.
+
+rclone deletes the existing file after a failed upload. A mount hides the error from the editor,
+which then finishes its save: it renames its empty temporary file onto the document, or deletes its
+safety copy. These steps are refused for the access key whose upload has failed.
+
+The times are monotonic.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, NamedTuple
+
+from garage_lite.core.store.files.saving_rules import is_safety_copy_name
+from garage_lite.core.store.files.selection import parent_of
+from garage_lite.core.store.files.tree import Name
+
+SAVE_HAS_FAILED: Final = "Saving this file has just failed, so it is kept for one minute."
+_KEPT_SECONDS: Final = 60
+_REMEMBERED_MAX: Final = 256
+
+
+class _Failure(NamedTuple):
+    key_id: str
+    bucket: bytes
+    path: bytes
+    at_s: float
+
+
+class FailedUploads:
+    """The latest uploads that have failed on one node."""
+
+    def __init__(self) -> None:
+        self._failures = deque[_Failure](maxlen=_REMEMBERED_MAX)
+
+    def add(self, key_id: str, name: Name, now_s: float) -> None:
+        self._failures.append(_Failure(key_id, name.files.bucket.id, name.path, now_s))
+
+    def forget(self, key_id: str, name: Name, now_s: float) -> None:
+        """Forget an access key's failures to upload a file, because it has now succeeded."""
+        for failure in self._recent_beside(key_id, name, now_s):
+            if failure.path == name.path:
+                self._failures.remove(failure)
+
+    def forbids_deleting(self, key_id: str, name: Name, now_s: float) -> bool:
+        """Return whether a file may hold the last saved content of one whose upload has failed."""
+        if not name.has_content:
+            return False
+        for failure in self._recent_beside(key_id, name, now_s):
+            # The upload was for this file, or for a temporary one such as `a.doc.partial`.
+            if failure.path.startswith(name.path):
+                return True
+            if is_safety_copy_name(name.path, document=failure.path):
+                return True
+        return False
+
+    def forbids_replacing(self, key_id: str, target: Name, source: Name, now_s: float) -> bool:
+        """Return whether content would be replaced by a file that a failed upload left empty."""
+        if source.has_content or not target.has_content:
+            return False
+        failures = self._recent_beside(key_id, source, now_s)
+        return any(failure.path == source.path for failure in failures)
+
+    def _recent_beside(self, key_id: str, name: Name, now_s: float) -> list[_Failure]:
+        """Return an access key's failures of the last minute in the folder that has this name."""
+        return [
+            failure
+            for failure in self._failures
+            if now_s - failure.at_s < _KEPT_SECONDS
+            and failure.key_id == key_id
+            and failure.bucket == name.files.bucket.id
+            and parent_of(failure.path) == parent_of(name.path)
+        ]
