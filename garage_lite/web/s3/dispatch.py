@@ -14,10 +14,10 @@ from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.actions import BEYOND_WRITE
+from garage_lite.web.s3.auth.denials import NOT_SIGNED
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     BITS,
-    NOT_SIGNED,
     bind_variables,
     check_access,
     check_owner,
@@ -199,13 +199,13 @@ async def _dispatch(
         context.buckets.admit_setting(_setting_bytes(request))
     body = None
     try:
-        if request.checks_object:
+        if request.access.checks_object:
             await check_object(context, RequestFacts(request))
         if request.method in _WITH_BODY and request.form is None:
             request.body = body = _body(request, stream, send_continue)
         return await handler(context, request)
     except Exception as error:
-        if request.by_policy:
+        if request.access.by_policy:
             hide_existence(request, error)
         raise
     finally:
@@ -306,7 +306,7 @@ def verify_signature(
 
 
 def authorize(context: S3Context, request: S3Request) -> None:
-    """Check the requester's permission and set `bucket`. Raises NoSuchBucket or AccessDenied."""
+    """Authorize the request, and set `bucket` and `access`. Raises NoSuchBucket or AccessDenied."""
     right = request.operation.permission
     if request.scope is _SERVICE:
         if right is not RequiredPermission.NONE:
@@ -319,7 +319,7 @@ def authorize(context: S3Context, request: S3Request) -> None:
     request.bucket = bucket = context.catalog.resolve(request.bucket_name, key_id)
     if request.key[:1] == b"/":
         request.key = stored_key(bucket, request.key)
-    granted = (bucket.keys.get(key_id) or 0) & BITS[right] != 0
+    has_permission = (bucket.keys.get(key_id) or 0) & BITS[right] != 0
     # Without a policy, the permission includes all that a read and most writes imply.
     implies_more = (
         not request.is_ordinary
@@ -327,10 +327,14 @@ def authorize(context: S3Context, request: S3Request) -> None:
         and (request.form is not None or not BEYOND_WRITE.isdisjoint(request.headers))
     )
     has_policy = bucket.policy.value is not None
-    if not granted or has_policy or implies_more or request.identity is not None:
+    if not has_permission or has_policy or implies_more or request.identity is not None:
         if has_policy:
             bind_variables(context.catalog, request, bucket)
-        check_access(request, bucket, key_id, granted)
+        request.access = access = check_access(request, has_permission=has_permission)
+        if access.form_key is not None:
+            request.key = access.form_key
+        if access.listed_prefix is not None:
+            request.query["prefix"] = access.listed_prefix
         if request.query and request.is_anonymous:
             _check_overrides(request)
         if implies_more and request.operation.name in acl.CREATES_OBJECT:

@@ -14,7 +14,7 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, GarageLiteError, NoSuchBucket
 from garage_lite.core.tasks import yielding
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.s3.auth.permissions import NOT_SIGNED
+from garage_lite.web.s3.auth.denials import NOT_SIGNED
 from garage_lite.web.s3.auth.sigv4 import Verifier
 from garage_lite.web.s3.dispatch import authenticate, authorize
 from garage_lite.web.s3.handlers.buckets import names_of

@@ -12,5 +12,6 @@ lock_headers    the Object Lock headers of requests
 actions         the rules of every S3 operation
 facts           the values of a request that rules and a policy's conditions test
 own_folders     what a key that is limited to a folder sees above it
-permissions     authorizes a request, and explains a refusal
+denials         the errors for refused requests
+permissions     decides whether a request is allowed
 """

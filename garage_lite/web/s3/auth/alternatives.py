@@ -52,13 +52,10 @@ def alternatives(
     parameters of a presigned URL.
     """
     names = sorted(set(received.signed_headers.lower().split(";")))
-    choices = {name: _values(name, received.headers, parameters) for name in names}
-    combinations = product(
-        dict.fromkeys([received.signed_headers, ";".join(names)]),
-        dict.fromkeys([received.path, raw_path, _decode_non_ascii(raw_path)]),
-        payloads,
-        *choices.values(),
-    )
+    header_lists = dict.fromkeys([received.signed_headers, ";".join(names)])
+    paths = dict.fromkeys([received.path, raw_path, _decode_non_ascii(raw_path)])
+    header_values = [_values(name, received.headers, parameters) for name in names]
+    combinations = product(header_lists, paths, payloads, *header_values)
     for signed_headers, path, payload, *values in islice(combinations, ALTERNATIVES_MAX):
         headers = dict(zip(names, values, strict=True))
         yield SignedParts(received.method, path, received.query, headers, signed_headers, payload)
@@ -74,16 +71,32 @@ def _values(name: str, headers: Mapping[str, str], parameters: Mapping[str, str]
     received = headers.get(name)
     values = [received or "", *_USUAL_VALUES.get(name, ())]
     if received is None:
-        if name == "content-length" and "transfer-encoding" not in headers:
-            values.append("0")
-        # The parameter takes effect in place of the header, unless it is a checksum.
-        if name in parameters and name.startswith("x-amz-") and "-checksum-" not in name:
-            values.append(parameters[name])
+        values += _implied_values(name, headers, parameters)
     elif name == "host":
-        if received.endswith(_DEFAULT_PORTS):
-            values.append(received.rpartition(":")[0])
-        elif not _PORT(received):
-            values += [received + port for port in _DEFAULT_PORTS]
-    elif name in _REPEATABLE and (repeated := headers.get(REPEATED_PREFIX + name)) is not None:
-        values.append(f"{received},{repeated}")
+        values += _other_spellings_of_host(received)
+    elif name in _REPEATABLE and REPEATED_PREFIX + name in headers:
+        values.append(f"{received},{headers[REPEATED_PREFIX + name]}")
     return list(dict.fromkeys(values))
+
+
+def _implied_values(
+    name: str, headers: Mapping[str, str], parameters: Mapping[str, str]
+) -> list[str]:
+    """Return the value that takes effect although the header is missing, if there is one."""
+    if name == "content-length" and "transfer-encoding" not in headers:
+        return ["0"]  # A request with neither header has no body.
+    # An x-amz-* parameter of a presigned URL counts as a header, unless it is a checksum.
+    counts_as_header = name.startswith("x-amz-") and "-checksum-" not in name
+    if counts_as_header and name in parameters:
+        return [parameters[name]]
+    return []
+
+
+def _other_spellings_of_host(host: str) -> list[str]:
+    """Return the host without its default port, or with each default port if it has no port."""
+    if host.endswith(_DEFAULT_PORTS):
+        name, _, _ = host.rpartition(":")
+        return [name]
+    if _PORT(host):
+        return []
+    return [host + port for port in _DEFAULT_PORTS]

@@ -19,6 +19,7 @@ from garage_lite.web.s3.protocol.tags import parse_tagging_header
 
 _MODE, _UNTIL, _LEGAL_HOLD = LOCK_HEADERS
 _HEADERS: Final = {"aws:referer": "referer", "aws:useragent": "user-agent"}
+_HOLD_TEXTS: Final = {True: "ON", False: "OFF", None: None}
 _LOCKS_IN_BODY: Final = frozenset(["PutObjectRetention", "PutObjectLegalHold"])
 _LISTINGS: Final = frozenset(
     ["HeadBucket", "ListObjects", "ListObjectsV2", "ListObjectVersions", "ListMultipartUploads"]
@@ -39,13 +40,19 @@ class RequestFacts(OperationFacts):
         self, request: S3Request, target: tuple[Bucket, bytes, str | None] | None = None
     ) -> None:
         """`target` is a bucket, a key and a version id. By default, they are those of the URL."""
-        self.request, self.operation = request, request.operation.name
+        self.request = request
+        self.operation = request.operation.name
         self.headers: Mapping[str, str] = request.object_headers
         self.bucket, self.key, self.version_id = target or (
             request.bucket,
             request.key,
             request.query.get("versionId") or None,
         )
+
+    @classmethod
+    def about_bucket(cls, request: S3Request, bucket: Bucket) -> RequestFacts:
+        """Return the facts of the request as if its target were this bucket itself."""
+        return cls(request, (bucket, b"", None))
 
     def sent(self, key: str) -> Sequence[str] | None:
         request = self.request
@@ -104,7 +111,7 @@ class RequestFacts(OperationFacts):
             retention, is_held = self.lock
             mode = retention.mode.value if retention else None
             until_ms = retention.until_ms if retention else None
-            hold = None if is_held is None else ("ON" if is_held else "OFF")
+            hold = _HOLD_TEXTS[is_held]
         values = {conditions.LOCK_MODE: mode, conditions.LOCK_HOLD: hold}
         if until_ms is not None:
             left_ms = until_ms - self.request.environment.clock.now_ms()
@@ -150,7 +157,9 @@ def _of_signature(request: S3Request, key: str) -> str | None:
         and request.headers.get("authorization", "").startswith("AWS")
     )
     if key == conditions.AUTH_TYPE:
-        return "REST-HEADER" if in_header else "POST" if request.form else "REST-QUERY-STRING"
+        if in_header:
+            return "REST-HEADER"
+        return "POST" if request.form else "REST-QUERY-STRING"
     if in_header:
         return None
     if signed_at is None:

@@ -31,30 +31,45 @@ def requested_lock(
 
     Raises InvalidArgument, AccessDenied, or NotAllowedHere if the bucket has no Object Lock.
     """
-    mode, until, hold = headers.get(MODE), headers.get(UNTIL), headers.get(LEGAL_HOLD)
-    if mode is None and until is None and hold is None:
-        return NO_LOCK
-    if mode is None and until is None and hold == "OFF" and not is_lock_enabled(request.bucket):
-        return NO_LOCK
+    mode = headers.get(MODE)
+    until = headers.get(UNTIL)
+    hold = headers.get(LEGAL_HOLD)
+    sets_retention = mode is not None or until is not None
+    if not sets_retention:
+        if hold is None:
+            return NO_LOCK
+        if hold == "OFF" and not is_lock_enabled(request.bucket):
+            return NO_LOCK  # This asks for no protection, so it doesn't need Object Lock.
     require_lock(request.bucket)
     retention = None
-    if mode is not None or until is not None:
-        if mode is None or until is None:
-            missing = MODE if mode is None else UNTIL
-            raise _invalid(f"{UNTIL} and {MODE} must both be supplied", missing, "")
-        if mode not in LockMode.__members__:
-            raise _invalid("Unknown wormMode directive.", MODE, mode)
-        if (until_ms := parse_date(until)) is None:
-            raise _invalid(
-                "The retain until date must be provided in ISO 8601 format", UNTIL, until
-            )
-        retention = Retention(LockMode(mode), until_ms)
+    if sets_retention:
+        retention = _parse_retention(mode, until)
         require_future(retention, context.clock.now_ms())
-    if hold is not None and hold not in HOLD_STATES:
-        raise _invalid("Legal Hold must be either of 'ON' or 'OFF'", LEGAL_HOLD, hold)
-    lock = VersionLock(retention, None if hold is None else HOLD_STATES[hold])
+    lock = VersionLock(retention, _parse_legal_hold(hold))
     check_limits(context, request, lock)
     return lock
+
+
+def _parse_retention(mode: str | None, until: str | None) -> Retention:
+    """Return the retention that the two headers describe. Raises InvalidArgument."""
+    if mode is None or until is None:
+        missing = MODE if mode is None else UNTIL
+        raise _invalid(f"{UNTIL} and {MODE} must both be supplied", missing, "")
+    if mode not in LockMode.__members__:
+        raise _invalid("Unknown wormMode directive.", MODE, mode)
+    until_ms = parse_date(until)
+    if until_ms is None:
+        raise _invalid("The retain until date must be provided in ISO 8601 format", UNTIL, until)
+    return Retention(LockMode(mode), until_ms)
+
+
+def _parse_legal_hold(hold: str | None) -> bool | None:
+    """Return whether the hold is on, or None without the header. Raises InvalidArgument."""
+    if hold is None:
+        return None
+    if hold not in HOLD_STATES:
+        raise _invalid("Legal Hold must be either of 'ON' or 'OFF'", LEGAL_HOLD, hold)
+    return HOLD_STATES[hold]
 
 
 def check_limits(context: S3Context, request: S3Request, lock: VersionLock) -> None:
@@ -62,6 +77,7 @@ def check_limits(context: S3Context, request: S3Request, lock: VersionLock) -> N
     bucket = request.bucket
     if lock.retention is not None:
         check_max_retention(bucket, lock.retention.until_ms - context.clock.now_ms())
+    # A legal hold has no end, so it would let any other key exceed the maximum.
     is_owner = permissions_of(request, bucket) & Permission.OWNER
     if lock.legal_hold and not is_owner and max_retention_days(bucket) is not None:
         raise AccessDenied(

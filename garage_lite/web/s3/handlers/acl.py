@@ -188,7 +188,7 @@ def _acl(context: S3Context, request: S3Request, canned: str | None) -> HttpResp
             for grant in _grants(bits)
         ]
     owner = owner_xml(request.access_key.id, request.access_key.name.value)
-    if request.by_policy and owners:
+    if request.access.by_policy and owners:
         owner = owners[0]
     return xml_response(
         "AccessControlPolicy",

@@ -28,9 +28,10 @@ from garage_lite.core.model.tags import BUCKET_TAGS_MAX, checked, document
 from garage_lite.core.store.bucket_settings import OWNERSHIP
 from garage_lite.core.tasks import yielding
 from garage_lite.web.http.response import HttpResponse
+from garage_lite.web.s3.auth.denials import denied_by_policy
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.lock_headers import creates_with_lock
-from garage_lite.web.s3.auth.permissions import denied_by_policy, is_listed
+from garage_lite.web.s3.auth.permissions import is_listed
 from garage_lite.web.s3.handlers.settings import config_of
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -221,7 +222,7 @@ async def head_bucket(context: S3Context, request: S3Request) -> HttpResponse:
     ]
     quota = (request.bucket.quotas.value or [None])[0]
     # A key that a policy confines to a folder must not learn the size of the others.
-    if request.header(FREE_BYTES_HEADER) and quota is not None and not request.by_policy:
+    if request.header(FREE_BYTES_HEADER) and quota is not None and not request.access.by_policy:
         used = (await context.buckets.counters(request.bucket.id)).total_bytes
         headers.append((FREE_BYTES_HEADER, str(max(quota - used, 0))))
     return HttpResponse(headers=headers)

@@ -72,7 +72,7 @@ def _owner(request: S3Request) -> str:
 
 
 async def _page(context: S3Context, request: S3Request, mark: ListMarker, limit: int) -> ListPage:
-    if (shown := request.shown_folders) is not None:
+    if (shown := request.access.shown_folders) is not None:
         rest = [each for each in shown if each > mark.key]
         following = ListMarker(rest[limit - 1], False) if len(rest) > limit else None
         return ListPage([], rest[:limit], following)
@@ -151,7 +151,7 @@ async def list_object_versions(context: S3Context, request: S3Request) -> HttpRe
         raise S3Error(
             "InvalidArgument", "A version-id marker cannot be specified without a key marker."
         )
-    if request.shown_folders is not None:
+    if request.access.shown_folders is not None:
         found = await _page(context, request, ListMarker(key_marker, False), limit)
         after = VersionListMarker(found.next.key, None) if found.next else None
         page = VersionPage([], found.prefixes, after)

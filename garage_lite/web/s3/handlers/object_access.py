@@ -11,11 +11,11 @@ from garage_lite.core.model.access.authority import is_granted
 from garage_lite.core.model.access.implied import versioned
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.web.s3.auth.actions import ACTIONS
+from garage_lite.web.s3.auth.denials import denial
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.auth.permissions import (
     action_of,
     bind_variables,
-    denial,
     may_list_key,
     policy_for,
     refusal,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import KeyTooLong
@@ -75,6 +75,25 @@ class FormFields(Protocol):
     def tags(self) -> Tags: ...
 
 
+class AccessDecision(NamedTuple):
+    """The terms on which a request may proceed. web/s3/auth/permissions.py decides them."""
+
+    by_policy: bool = False
+    """Whether the request needs a policy or an object's ACL, beyond the key's permissions."""
+    checks_object: bool = False
+    """Whether the request must be authorized again when the stored object has been looked up."""
+    shown_folders: list[bytes] | None = None
+    """If set, a listing may show only these common prefixes, and no objects."""
+    listed_prefix: str | None = None
+    """If set, a listing must use this prefix instead of the one that the client sent."""
+    form_key: bytes | None = None
+    """The object key for which a POST form was authorized."""
+
+
+_BY_PERMISSION: Final = AccessDecision()
+"""The terms of a request that the key's permission alone allows."""
+
+
 class S3Request:
     """A parsed S3 request.
 
@@ -84,15 +103,14 @@ class S3Request:
 
     __slots__ = (
         "_repeated",
+        "access",
         "acl",
         "address",
         "body",
         "bucket",
         "bucket_name",
-        "by_policy",
         "request_id",
         "checked_version",
-        "checks_object",
         "connection",
         "environment",
         "form",
@@ -106,7 +124,6 @@ class S3Request:
         "operation",
         "query",
         "scope",
-        "shown_folders",
         "target",
         "verified",
     )
@@ -120,14 +137,9 @@ class S3Request:
     """The client's address, as the request log shows it."""
     identity: Identity | None
     """Set if the key has an account or an identity policy, or a policy has variables."""
-    by_policy: bool
-    """Whether the request needs a policy or an object's ACL, beyond the key's permissions."""
-    checks_object: bool
-    """Whether the request can only be authorized by looking at the stored object."""
+    access: AccessDecision
     checked_version: ObjectVersion | None
-    """The version on which that decision was based. A read must return this one."""
-    shown_folders: list[bytes] | None
-    """If set, a listing may show only these common prefixes, and no objects."""
+    """The stored version on which the request was authorized. A read must return this one."""
     is_ordinary: bool
     """Whether the request has only `ORDINARY_HEADERS`. `normalize` sets it."""
     acl: str | None
@@ -147,8 +159,8 @@ class S3Request:
     ) -> None:
         """`headers` are as received: names may be in any case and may repeat."""
         self.method = method
-        self.form = self.checked_version = self.acl = self.identity = self.shown_folders = None
-        self.by_policy = self.checks_object = False
+        self.form = self.checked_version = self.acl = self.identity = None
+        self.access = _BY_PERMISSION
         self.target = target if target[:1] == "/" else origin_form(target)
         self.headers = join_headers(headers.items())
         """Headers by lower-case name, with repeated ones joined by commas. `hoist` adds the
