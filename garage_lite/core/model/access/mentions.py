@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.model.access.conditions import PREFIX
@@ -31,6 +31,15 @@ class Mention(NamedTuple):
     """Whether it applies to the new name, rather than to the old one."""
 
 
+class _Setting(NamedTuple):
+    """A policy or rule, with `kind` and `name` as in a `Mention`."""
+
+    kind: str
+    name: str
+    prefixes: list[str]
+    """The starts of the object keys that it names."""
+
+
 def mentions(
     bucket: Bucket,
     accounts: Iterable[Account],
@@ -39,62 +48,95 @@ def mentions(
     *,
     is_of_target: bool,
 ) -> list[Mention]:
-    """Return what applies to a first name, or to something in it, and not alike to the second.
+    """Return the policies and rules that treat the two names of a moved item differently.
 
-    The second name is None if it is in another bucket.
+    Each pair in `names` has the item's name in this bucket, and its other name, which is None if it
+    is in another bucket. `is_of_target` tells whether the first names are the new ones.
     """
+    affected = set()
+    for setting in _named_prefixes(bucket, accounts, keys):
+        for prefix in setting.prefixes:
+            if any(_distinguishes(prefix, name, other) for name, other in names):
+                affected.add(Mention(setting.kind, setting.name, is_of_target))
+                break
+    enters_bucket = is_of_target and any(other is None for _, other in names)
+    if enters_bucket:
+        for rule in _lifecycle_rules(bucket):
+            # A rule for the whole bucket matters only if it deletes current files. The rule that
+            # empties the bin does not.
+            deletes_current_files = "days" in rule or "date" in rule
+            if deletes_current_files and not rule.get("prefix"):
+                affected.add(Mention("lifecycle", rule.get("id", ""), is_of_target))
+    return sorted(affected)
 
-    def differs(prefix: str) -> bool:
-        return any(
-            (name.endswith("/") and prefix.startswith(name))
-            or (name.startswith(prefix) and not (other or "").startswith(prefix))
-            for name, other in names
-        )
 
-    is_new_bucket = is_of_target and any(other is None for _, other in names)
-    found = {
-        (kind, name)
-        for kind, name, prefixes in _named_prefixes(bucket, accounts, keys)
-        if any(map(differs, prefixes))
-    }
-    for rule in (bucket.lifecycle.value or {}).get("rules", ()) if is_new_bucket else ():
-        # A rule for the whole bucket is news only if it deletes current files, unlike the bin's.
-        if not rule.get("prefix") and ("days" in rule or "date" in rule):
-            found.add(("lifecycle", rule.get("id", "")))
-    return [Mention(kind, name, is_of_target) for kind, name in sorted(found)]
+def _distinguishes(prefix: str, name: str, other: str | None) -> bool:
+    """Return whether a prefix lies within the folder `name`, or covers `name` but not `other`."""
+    if name.endswith("/") and prefix.startswith(name):
+        return True
+    if other is None:
+        is_whole_bucket = prefix == ""
+        return name.startswith(prefix) and not is_whole_bucket
+    return name.startswith(prefix) and not other.startswith(prefix)
 
 
 def _named_prefixes(
     bucket: Bucket, accounts: Iterable[Account], keys: Sequence[AccessKey]
-) -> Iterator[tuple[str, str, Iterable[str]]]:
-    key_names = {key.id: key.name.value or key.id for key in keys}
-    if (policy := policy_of(bucket)) is not None:
-        for key_id, presets in policy.presets.items():
-            yield "preset", key_names.get(key_id, key_id), [one.prefix for one in presets.grants]
-        for index, each in enumerate(policy.statements):
-            if each.everyone or not all(policy.is_preset(index, one) for one in each.key_ids):
-                yield "policy", each.sid, _prefixes_of([each])
+) -> Iterator[_Setting]:
+    """Yield every policy and rule that can name objects of the bucket."""
+    yield from _in_bucket_policy(bucket, keys)
+    yield from _in_identity_policies(bucket, accounts, keys)
+    for rule in _lifecycle_rules(bucket):
+        yield _Setting("lifecycle", rule.get("id", ""), [rule.get("prefix", "")])
+    for notification in rules_of(bucket):
+        yield _Setting("notification", notification["id"], [notification["prefix"]])
+    yield _Setting("website", "", _website_prefixes(bucket))
+
+
+def _in_bucket_policy(bucket: Bucket, keys: Sequence[AccessKey]) -> Iterator[_Setting]:
+    """Yield the presets of each key under the key's name, and each other statement by its Sid."""
+    policy = policy_of(bucket)
+    if policy is None:
+        return
+    key_names = {key.id: key.name.value for key in keys}
+    for key_id, presets in policy.presets.items():
+        prefixes = [grant.prefix for grant in presets.grants]
+        yield _Setting("preset", key_names.get(key_id) or key_id, prefixes)
+    for index, statement in enumerate(policy.statements):
+        is_preset_of_all = all(policy.is_preset(index, key_id) for key_id in statement.key_ids)
+        if statement.everyone or not is_preset_of_all:
+            yield _Setting("policy", statement.sid, _prefixes_of([statement]))
+
+
+def _in_identity_policies(
+    bucket: Bucket, accounts: Iterable[Account], keys: Sequence[AccessKey]
+) -> Iterator[_Setting]:
+    """Yield the policy of each account and key. A key's may call the bucket by a local alias."""
     aliases = [name for name, _ in bucket.aliases.items()]
     for account in accounts:
-        yield "account_policy", account.name, _of_identity(account.policy, account.name, aliases)
+        prefixes = _of_identity(account.policy, account.name, aliases)
+        yield _Setting("account_policy", account.name, prefixes)
     for key in keys:
         local = [name for name, target in key.local_aliases.items() if target == bucket.id.hex()]
-        yield (
-            "key_policy",
-            key_names[key.id],
-            _of_identity(key.policy.value, key.id, local + aliases),
-        )
-    for rule in (bucket.lifecycle.value or {}).get("rules", ()):
-        yield "lifecycle", rule.get("id", ""), [rule.get("prefix", "")]
-    for notification in rules_of(bucket):
-        yield "notification", notification["id"], [notification["prefix"]]
-    if (site := bucket.website.value) is not None:
-        yield "website", "", [site["error_document"] or ""]
-        for route in site.get("rules", ()):
-            replaced = [
-                route["redirect"].get(each, "") for each in ("replace_key", "replace_prefix")
-            ]
-            yield "website", "", [route.get("prefix", ""), *replaced]
+        prefixes = _of_identity(key.policy.value, key.id, local + aliases)
+        yield _Setting("key_policy", key.name.value or key.id, prefixes)
+
+
+def _lifecycle_rules(bucket: Bucket) -> list[dict[str, Any]]:
+    return list((bucket.lifecycle.value or {}).get("rules", ()))
+
+
+def _website_prefixes(bucket: Bucket) -> list[str]:
+    """Return the website's error document, and the sources and targets of its redirects."""
+    site = bucket.website.value
+    if site is None:
+        return []
+    prefixes = [site["error_document"] or ""]
+    for route in site.get("rules", ()):
+        prefixes.append(route.get("prefix", ""))
+        prefixes.append(route["redirect"].get("replace_key", ""))
+        prefixes.append(route["redirect"].get("replace_prefix", ""))
+    return prefixes
 
 
 def _of_identity(text: str | None, user: str, bucket_names: list[str]) -> list[str]:

@@ -7,7 +7,7 @@ and order. The functions are pure, and expect a policy that has already been val
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Set
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from typing import Any, Final, Literal
 
 from garage_lite.core.errors import InvalidArgument
@@ -19,7 +19,7 @@ from garage_lite.core.model.access.actions import (
     ON_OBJECTS,
     WRITES,
 )
-from garage_lite.core.model.access.grants import Access, Grant, Members, statements_of
+from garage_lite.core.model.access.grants import Access, Grant, KeyPresets, Members, statements_of
 from garage_lite.core.model.access.parser import ARN, key_id_of
 from garage_lite.core.model.access.settings import compiled, policy_of
 from garage_lite.core.model.access_keys import DEVICE
@@ -102,29 +102,64 @@ def rewrite(
     """
     presets = {} if text is None else compiled(text).presets
 
-    def edit(found: list[Members]) -> list[Members]:
-        changed = {
-            key_id: own
-            for key_id, own in presets.items()
-            if (add is not None and add.key_id == key_id)
-            or not all(map(keep, own.grants))
-            or any(ARN + bucket_name not in _json(found[index]) for index in own.statements)
-        }
-        grants = {one.sid: one for own in changed.values() for one in own.grants if keep(one)}
-        if add is not None:
-            grants[add.sid] = add
-        added = [each for grant in grants.values() for each in statements_of(grant, bucket_name)]
-        sids = {each["Sid"] for each in added}
-        kept = []
-        for index, members in enumerate(found):
-            key_ids = {key_id for key_id, own in changed.items() if index in own.statements}
-            if add is not None and str(members.get("Sid")).startswith(add.sid):
-                key_ids.add(add.key_id)  # an edited preset that is granted again
-            if (rest := _without_keys(members, key_ids)) is not None:
-                kept.append({n: v for n, v in rest.items() if n != "Sid" or str(v) not in sids})
-        return kept + added
+    def edit(statements: list[Members]) -> list[Members]:
+        # A key's grants can share statements, so they are all written again if one changes.
+        outdated = {}
+        for key_id, of_key in presets.items():
+            gains_grant = add is not None and add.key_id == key_id
+            loses_grant = not all(map(keep, of_key.grants))
+            if gains_grant or loses_grant or _has_old_name(of_key, statements, bucket_name):
+                outdated[key_id] = of_key
+        added = []
+        for grant in _grants_to_write(outdated.values(), keep, add):
+            added += statements_of(grant, bucket_name)
+        return _joined(_without_presets(statements, outdated, add), added)
 
     return edit_statements(text, edit)
+
+
+def _has_old_name(presets: KeyPresets, statements: list[Members], bucket_name: str) -> bool:
+    """Return whether a statement of a key's presets lacks the bucket's present name."""
+    return any(ARN + bucket_name not in _json(statements[index]) for index in presets.statements)
+
+
+def _grants_to_write(
+    presets: Iterable[KeyPresets], keep: Callable[[Grant], bool], add: Grant | None
+) -> list[Grant]:
+    """Return the kept grants, and `add` in place of the one for the same key and prefix."""
+    by_sid = {grant.sid: grant for of_key in presets for grant in of_key.grants if keep(grant)}
+    if add is not None:
+        by_sid[add.sid] = add
+    return list(by_sid.values())
+
+
+def _without_presets(
+    statements: list[Members], presets: Mapping[str, KeyPresets], add: Grant | None
+) -> list[Members]:
+    """Return the statements without these keys' presets, and without an earlier form of `add`.
+
+    Clients merge statements, so one that also names other keys remains for those.
+    """
+    remaining = []
+    for index, statement in enumerate(statements):
+        key_ids = {key_id for key_id, of_key in presets.items() if index in of_key.statements}
+        # A preset that was edited by hand is no longer in `presets`, but its Sid identifies it.
+        if add is not None and str(statement.get("Sid")).startswith(add.sid):
+            key_ids.add(add.key_id)
+        for_other_keys = _without_keys(statement, key_ids)
+        if for_other_keys is not None:
+            remaining.append(for_other_keys)
+    return remaining
+
+
+def _joined(kept: list[Members], added: list[Members]) -> list[Members]:
+    """Return both lists. To keep Sids unique, a kept statement loses one that an added one has."""
+    added_sids = {statement["Sid"] for statement in added}
+    copies = [dict(statement) for statement in kept]
+    for statement in copies:
+        if str(statement.get("Sid")) in added_sids:
+            del statement["Sid"]
+    return copies + added
 
 
 def _without_keys(members: Members, key_ids: Collection[str]) -> Members | None:
@@ -155,7 +190,9 @@ def without_permanent_deletion(text: str | None, *, narrows: bool) -> str | None
     """Return a key's identity policy with a Deny of every action that destroys old versions.
     `narrows` means that the key has an account, so that the policy must allow all the rest."""
     everything = {"Resource": f"{ARN}*"}
-    rest = [{"Effect": "Allow", "Action": "s3:*", **everything}] * (narrows and text is None)
+    rest = []
+    if narrows and text is None:
+        rest.append({"Effect": "Allow", "Action": "s3:*", **everything})
     denial = {"Sid": "KeepVersions", "Effect": "Deny", "Action": sorted(DESTROY_HISTORY)}
     return edit_statements(text, lambda found: [*found, *rest, denial | everything])
 
