@@ -11,16 +11,18 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeGuard
 
 from aiohttp import web
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
+from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.operation import Body
+from garage_lite.web.admin.protocol.operation import AdminOperation, Body
 from garage_lite.web.admin.request_log import ADDRESS
 from garage_lite.web.console.auth.audit import is_audited
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
@@ -45,7 +47,7 @@ _RIGHTS: Final = ("read", "write", "owner")
 _FAILURES: Final = ("error", "failed", "kept", "problems", "stopped")
 """The fields in which a successful response lists what was not done."""
 _HEX_ID: Final = re.compile(r"[0-9a-fA-F]{64}")
-_OBJECTS: Final = re.compile(r"/api/objects/(\w+)/")
+_OBJECTS: Final = re.compile(r"/api/objects/(?P<bucket_id>\w+)/")
 
 
 def bucket_name(admin: AdminContext, bucket_id: str) -> str:
@@ -59,53 +61,100 @@ def bucket_name(admin: AdminContext, bucket_id: str) -> str:
     return names[0] if names else bucket_id[:16]
 
 
-def _node_name(admin: AdminContext, text: str) -> str:
-    if text == "self":
-        text = admin.facts.node.hex()
-    is_id = _HEX_ID.fullmatch(text)
-    return (is_id and display_name(admin, NodeId(bytes.fromhex(text)))) or text[:16]
-
-
 def details_of(admin: AdminContext | None, action: str, fields: Any) -> dict[str, Any]:
-    """Return the names in a request's fields, which may be any JSON."""
+    """Return what an audit entry shows of a request's fields, which may be any JSON.
+
+    `action` is the name of an Admin API operation, or a path of the console. `admin` is None while
+    no node runs, and ids are then left out.
+    """
     operation = None if admin is None else admin.operations.get(action)
-    if operation is not None and operation.body is Body.LIST and isinstance(fields, list):
+    fields = _flattened(operation, fields)
+    if fields is None:
+        return {}
+    if files_path := _OBJECTS.search(action):
+        fields |= {"bucketId": files_path["bucket_id"], "toBucketId": fields.get("bucket")}
+        is_job = "kind" in fields
+        fields |= _paths_of_job(fields) if is_job else _paths_of_items(fields.get("items"))
+        details = _copied(fields, _COPIED_FOR_FILES)
+    else:
+        details = _copied(fields, _COPIED)
+
+    if rights := _rights(fields):
+        details["rights"] = rights
+    if operation is not None and operation.audit_variant is not None:
+        variant = operation.audit_variant(fields)
+    else:
+        variant = _variant(action, fields, details)
+    if variant:
+        details["variant"] = variant
+    if admin is not None:
+        details |= _resolved(admin, fields)
+    return details
+
+
+def _flattened(operation: AdminOperation | None, fields: Any) -> dict[str, Any] | None:
+    """Return a request's parameters and body as one new dict, or None if they have another form.
+
+    The parameter `id` is repeated under a name that says what it identifies, such as `bucketId`.
+    """
+    takes_list = operation is not None and operation.body is Body.LIST
+    if takes_list and isinstance(fields, list):
         fields = {"nodes": fields}
     if not isinstance(fields, dict):
-        return {}
-    fields = {**_mapping(fields.get("body")), **fields}
+        return None
+    flat = {**_mapping(fields.get("body")), **fields}
     if operation is not None and operation.audit_id is not None:
-        fields = {operation.audit_id: fields.get("id"), **fields}
-    if path := _OBJECTS.search(action):
-        fields |= {"bucketId": path[1], "toBucketId": fields.get("bucket"), **_moved(fields)}
-    found: dict[str, Any] = {}
-    for field, name in (_COPIED_FOR_FILES if path else _COPIED).items():
+        flat.setdefault(operation.audit_id, flat.get("id"))
+    return flat
+
+
+def _copied(fields: Mapping[str, Any], entry_names: Mapping[str, str]) -> dict[str, Any]:
+    """Return the texts, integers and lists of texts in the fields that `entry_names` lists."""
+    details: dict[str, Any] = {}
+    for field, name in entry_names.items():
         value = fields.get(field)
-        texts = value if isinstance(value, list) else [str(value) if type(value) is int else value]
-        if texts := [text for text in texts if text and isinstance(text, str)]:
-            found[name] = texts if isinstance(value, list) else texts[0]
-    if rights := [right for right in _RIGHTS if _mapping(fields.get("permissions")).get(right)]:
-        found["rights"] = rights
-    choose = operation and operation.audit_variant
-    if variant := choose(fields) if choose else _variant(action, fields, found):
-        found["variant"] = variant
-    return found if admin is None else found | _resolved(admin, fields)
+        if _is_text(value):
+            details[name] = value
+        elif type(value) is int:  # `isinstance` would also accept a boolean.
+            details[name] = str(value)
+        elif isinstance(value, list) and any(map(_is_text, value)):
+            details[name] = list(filter(_is_text, value))
+    return details
 
 
-def _moved(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the sources of a copy or move, and its target: one name, or the first one's folder."""
-    if "kind" in fields:  # a job
-        path = "".join(each for each in map(fields.get, ("to", "name")) if isinstance(each, str))
-        named = {"to": path or "/"} if "to" in fields else {}
-        everything = fields.get("everything")
-        return named | {"folder": everything and (_mapping(everything).get("folder") or "/")}
-    items = fields.get("items")
+def _rights(fields: Mapping[str, Any]) -> list[str]:
+    """Return the permissions that the request gives or takes away."""
+    permissions = _mapping(fields.get("permissions"))
+    return [right for right in _RIGHTS if permissions.get(right)]
+
+
+def _paths_of_job(fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a job's target, and its folder if it takes everything in one. The top is "/"."""
+    everything = fields.get("everything")
+    paths = {"folder": everything}
+    if everything:
+        paths["folder"] = _mapping(everything).get("folder") or "/"
+    if "to" in fields:
+        target = "".join(filter(_is_text, [fields["to"], fields.get("name")]))
+        paths["to"] = target or "/"
+    return paths
+
+
+def _paths_of_items(items: Any) -> dict[str, Any]:
+    """Return the sources and the target of a copy or move.
+
+    For several items, the target is the folder to which the first one goes.
+    """
     if not isinstance(items, list) or not items:
         return {}
-    sources, to = [_mapping(item).get("from") for item in items], _mapping(items[0]).get("to")
-    if len(items) > 1:
-        return {"keys": sources, "to": f"{str(to).rpartition('/')[0]}/"}
-    return {"folder" if str(sources[0]).endswith("/") else "key": sources[0], "to": to}
+    sources = [_mapping(item).get("from") for item in items]
+    target = _mapping(items[0]).get("to")
+    if len(sources) > 1:
+        target_folder, _, _ = str(target).rpartition("/")
+        return {"keys": sources, "to": f"{target_folder}/"}
+    if str(sources[0]).endswith("/"):
+        return {"folder": sources[0], "to": target}
+    return {"key": sources[0], "to": target}
 
 
 def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -> str | None:
@@ -116,33 +165,62 @@ def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -
         return next((name for name in ("file", "folder") if name in names), None)
     if fields.get("verb") in ("restart_box", "switch_off"):
         return str(fields["verb"])
-    enabled = fields.get("enabled")
-    return None if not isinstance(enabled, bool) else "on" if enabled else "off"
+    if isinstance(fields.get("enabled"), bool):
+        return "on" if fields["enabled"] else "off"
+    return None
 
 
 def _resolved(admin: AdminContext, fields: dict[str, Any]) -> dict[str, Any]:
     """Return the names of the buckets, keys, tokens and nodes whose ids are in `fields`."""
-    found: dict[str, Any] = {}
-    ids = {name: text for name, text in fields.items() if text and isinstance(text, str)}
-    for name in ("bucket", "toBucket"):
-        if bucket_id := ids.get(f"{name}Id"):
-            found[name] = bucket_name(admin, bucket_id)
-    if key_id := ids.get("accessKeyId"):
+    ids = {field: value for field, value in fields.items() if _is_text(value)}
+    names: dict[str, Any] = {}
+    if "bucketId" in ids:
+        names["bucket"] = bucket_name(admin, ids["bucketId"])
+    if "toBucketId" in ids:
+        names["toBucket"] = bucket_name(admin, ids["toBucketId"])
+    if "accessKeyId" in ids:
+        key = admin.catalog.key(ids["accessKeyId"])
         # An unknown id in a body is not shown, because it may be a secret typed in the wrong field.
-        key = admin.catalog.key(key_id)
-        if key is not None or "id" in ids:
-            found["key"] = (key and key.name.value) or key_id[:16]
-    if token_id := ids.get("tokenId"):
-        token = admin.catalog.admin_token(token_id)
-        found["token"] = (token and token.name.value) or token_id[:16]
-    nodes = [ids.get("node")]
+        is_from_url = "id" in ids
+        if key is not None or is_from_url:
+            names["key"] = _name_or_id(key, ids["accessKeyId"])
+    if "tokenId" in ids:
+        names["token"] = _name_or_id(admin.catalog.admin_token(ids["tokenId"]), ids["tokenId"])
+    if node_ids := _node_ids(fields):
+        names["node"] = [_node_name(admin, node_id) for node_id in node_ids]
+    return names
+
+
+def _name_or_id(row: AccessKey | AdminToken | None, row_id: str) -> str:
+    """Return the name of a key or token, or the start of its id if it is unknown or unnamed."""
+    if row is not None and row.name.value:
+        return row.name.value
+    return row_id[:16]
+
+
+def _node_ids(fields: Mapping[str, Any]) -> list[str]:
+    """Return the nodes that a request names: as `id@address`, in a layout's roles, or alone."""
+    if isinstance(fields.get("nodes"), list):
+        return [peer.partition("@")[0] for peer in fields["nodes"] if isinstance(peer, str)]
     if isinstance(fields.get("roles"), list):
-        nodes = [_mapping(role).get("id") for role in fields["roles"]]
-    if isinstance(peers := fields.get("nodes"), list):
-        nodes = [peer.partition("@")[0] for peer in peers if isinstance(peer, str)]
-    if names := [_node_name(admin, node) for node in nodes if isinstance(node, str)]:
-        found["node"] = names
-    return found
+        ids = [_mapping(role).get("id") for role in fields["roles"]]
+        return [node_id for node_id in ids if isinstance(node_id, str)]
+    if _is_text(fields.get("node")):
+        return [fields["node"]]
+    return []
+
+
+def _node_name(admin: AdminContext, node_id: str) -> str:
+    """Return a node's name as the console shows it, or else the start of its id."""
+    if node_id == "self":
+        node_id = admin.facts.node.hex()
+    if not _HEX_ID.fullmatch(node_id):
+        return node_id[:16]
+    return display_name(admin, NodeId(bytes.fromhex(node_id))) or node_id[:16]
+
+
+def _is_text(value: Any) -> TypeGuard[str]:
+    return isinstance(value, str) and value != ""
 
 
 def _mapping(value: Any) -> Mapping[str, Any]:
