@@ -74,6 +74,15 @@ class Request(NamedTuple):
     def has_targets(self) -> bool:
         return self.kind in (Kind.MOVE, Kind.COPY)
 
+    @property
+    def has_folders(self) -> bool:
+        return any(item.is_folder for item in self.chosen.items)
+
+    @property
+    def is_rename(self) -> bool:
+        """Whether this is a move within one bucket, which takes the files' versions along."""
+        return self.kind is Kind.MOVE and self.source == self.target
+
 
 @stored("item after")
 class Position(NamedTuple):
@@ -97,6 +106,13 @@ class Cost(NamedTuple):
     objects: int = 0
     without_history: int = 0
 
+    def plus(self, other: Cost) -> Cost:
+        return Cost(
+            size=self.size + other.size,
+            objects=self.objects + other.objects,
+            without_history=self.without_history + other.without_history,
+        )
+
 
 @stored("problems")
 @dataclass(slots=True)
@@ -106,7 +122,7 @@ class Tally:
     files: int = 0
     size: int = 0
     keys: int = 0
-    """Beside the files, those of empty folders and of deleted files that move along."""
+    """All keys: those of files, of folders, and of the deleted files that a rename takes along."""
     failed: int = 0
     reasons: dict[str, int] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)
@@ -114,13 +130,17 @@ class Tally:
     def add(self, key: bytes, size: int | None) -> None:
         """Count a key. `size` is None if its file is deleted."""
         self.keys += 1
-        self.files += size is not None and not key.endswith(b"/")
-        self.size += size or 0
+        if size is None:
+            return
+        self.size += size
+        if not key.endswith(b"/"):
+            self.files += 1
 
     def add_problem(self, problem: Problem, *, is_chosen: bool = False) -> None:
-        """A file that `is_chosen` by name is always listed."""
+        """Count a problem, and list it if its file `is_chosen` by name or serves as an example."""
         self.failed += 1
-        count = self.reasons[problem.reason] = self.reasons.get(problem.reason, 0) + 1
+        count = self.reasons.get(problem.reason, 0) + 1
+        self.reasons[problem.reason] = count
         if is_chosen or (count <= EXAMPLES_MAX and problem not in self.problems):
             self.problems.append(problem)
 
@@ -137,12 +157,13 @@ class Record(Confirmation):
     phase: Phase = Phase.CHECKING
     position: Position = Position()
     passes: int = 0
+    """How often the job has started again at its first key."""
     total: Tally = field(default_factory=Tally)
     cost: Cost = Cost()
     done: Tally = field(default_factory=Tally)
     """It may lack the files of the last seconds before an interruption."""
     fates: dict[str, str] = field(default_factory=dict)
-    """See `Plan.pack`."""
+    """What a move does with each grant and link (`Plan.pack`). Its check fills this in."""
     access: list[list[str]] = field(default_factory=list)
     """The fate and the `Party` of some grants and links that did not follow."""
     left_behind: list[Any] | None = None
@@ -158,13 +179,24 @@ class Record(Confirmation):
 
     @property
     def owner(self) -> str:
-        """An account's id. The node's administrator has "", and owns the keys without one."""
+        """The id of the job's account. It is empty for the node's administrator, who also owns the
+        jobs of keys that have no account."""
         principal = self.request.principal
         return self.key_account if principal.kind is PrincipalKind.KEY else principal.id
 
     @property
     def is_active(self) -> bool:
         return self.state is JobState.RUNNING
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether a job that handles no further file has handled all of them."""
+        return self.stop is None and not self.done.failed
+
+    @property
+    def may_have_changed_files(self) -> bool:
+        """Whether any key may have been handled. A restart can lose the count of the last ones."""
+        return self.done.keys > 0 or self.was_interrupted
 
     @property
     def report(self) -> Tally:

@@ -1,38 +1,41 @@
-"""Runs one job on a folder: it checks all files, handles them, and settles grants and links.
+"""Runs one job on a folder, in three phases.
+
+    checking   counts the files and looks for obstacles, and changes no file
+    working    moves, copies, deletes or restores the files, a page at a time
+    settling   gives the grants and links of a move their final names, however the move has ended
+
+`tasks.py` says which files a job may delete or replace, and on whose choice. This module keeps that
+choice valid while the job runs. Before each step, it makes sure that the job has not been canceled,
+that the rights and settings are current, and that no job of another node has taken its place.
 
 The record is saved when a phase begins, and now and then within it. A job that resumes repeats the
 keys since then, which is harmless. A step that meets an unavailable disk or quorum is repeated
-until it succeeds or the job is canceled. Settling is never skipped, however the job ends.
+until it succeeds or the job is canceled.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import cached_property, partial
-from operator import add
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import (
     AccessDenied,
-    ContentGone,
     DiskUnavailable,
     GarageLiteError,
     NoSuchBucket,
-    ObjectLocked,
-    OperationAborted,
     QuotaExceeded,
-    Unavailable,
 )
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.files.continuing import StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
-from garage_lite.core.store.files.following import Fate, Following, Plan, end_moves
+from garage_lite.core.store.files.following import Fate, Follower, Following, Plan, end_moves
 from garage_lite.core.store.files.principal import Kind as PrincipalKind
-from garage_lite.core.store.files.selection import parent_of
+from garage_lite.core.store.files.selection import Item, parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
 from garage_lite.core.text.coded import coded
 from garage_lite.core.text.plurals import format_count
@@ -48,11 +51,20 @@ from garage_lite.core.workers.folders.record import (
     Stop,
     Tally,
 )
+from garage_lite.core.workers.folders.rules import (
+    Failure,
+    Reaction,
+    is_transient,
+    needs_another_pass,
+    reaction_to,
+    reason_of,
+    stop_for,
+)
 from garage_lite.core.workers.folders.tasks import (
     TASKS,
     Entry,
     FolderServices,
-    Outcome,
+    Page,
     Task,
     for_each,
 )
@@ -64,15 +76,22 @@ T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 60.0
-PASSES_MAX: Final = 3
-"""A rename goes through its folders again for the files that were added meanwhile."""
 NAMED_MAX: Final = 50
 """Maximum grants and links that a report names."""
-_TRANSIENT: Final = (Unavailable, OperationAborted)
+_UNPLANNED: Final = ""
+"""The key in `Record.fates` for all grants and links that have no entry there."""
 
 
 class _Stopped(Exception):
     """Ends the handling of files. The record says why."""
+
+
+class _Attempt(NamedTuple):
+    """A key of the current page that is not tried again."""
+
+    entry: Entry
+    reaction: Reaction
+    failure: Failure | None = None
 
 
 class Run:
@@ -86,10 +105,15 @@ class Run:
         turn: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
         claims: Claims | None = None,
     ) -> None:
-        self._services, self.record, self._request = services, record, record.request
-        self._catalog, self._turn, self._claims = services.store.catalog, turn, claims
+        self.record = record
+        self._request = record.request
+        self._services = services
+        self._catalog = services.store.catalog
+        self._turn = turn
+        self._claims = claims
         self._wake = asyncio.Event()
-        self._keeps_all = False
+        self._is_later_folder = False
+        """Whether a resumed move has found only later files under its old names. They stay."""
         self.has_repeated = record.was_interrupted
         """Whether an attempt was cut short. The files that it handled may not be counted."""
         self.waiting: GarageLiteError | None = None
@@ -99,28 +123,38 @@ class Run:
     def task(self) -> Task:
         return TASKS[self._request.kind](self._services, self.record)
 
-    @property
-    def _member(self) -> str:
-        """The id of the job's owner, or the empty text while that is an administrator.
+    def _acts_for_administrator(self) -> bool:
+        """Return whether a move may take along grants and links beyond its owner's rights."""
+        if self.record.owner:
+            account = self._catalog.account(self.record.owner)
+            return account is not None and account.is_active and account.is_admin
+        is_node_administrator = not self._request.principal.id
+        return is_node_administrator or self._is_administrators_key()
 
-        A key without an account acts for the administrator if it is a device's, or may read and
-        write the whole destination bucket. Any other such key has no right to pass on.
+    def _is_administrators_key(self) -> bool:
+        """Return whether the job's key, which has no account, acts for the administrator.
+
+        It does if it is a device's, or may read and write the whole destination bucket, and no Deny
+        restricts it. Any other such key has no right to pass on.
         """
-        owner, key = self.record.owner, self._catalog.key(self._request.principal.id)
-        if key is not None and not owner:
-            with suppress(NoSuchBucket):
-                rights, both = self.task.target.rights, Permission.READ | Permission.WRITE
-                is_trusted = key.is_device or both in rights.bucket.permissions_of(key.id)
-                if is_trusted and not rights.has_own_denial:
-                    return ""
-        account = self._catalog.account(owner)
-        is_admin = account and account.is_active and account.is_admin
-        return "" if is_admin else owner or self._request.principal.id
+        key = self._catalog.key(self._request.principal.id)
+        if key is None:
+            return False
+        try:
+            rights = self.task.target.rights
+            permissions = rights.bucket.permissions_of(key.id)
+            has_whole_bucket = (Permission.READ | Permission.WRITE) in permissions
+            return (key.is_device or has_whole_bucket) and not rights.has_own_denial
+        except NoSuchBucket:
+            return False
 
     def _following(self) -> Following:
+        """Return the grants and links of the selection, limited by the owner's present rights."""
         request = self._request
-        buckets = request.source, request.target
-        return Following(self._services.sharing, *buckets, request.chosen, self._member)
+        mover = self.record.owner or request.principal.id
+        member = "" if self._acts_for_administrator() else mover
+        sharing = self._services.sharing
+        return Following(sharing, request.source, request.target, request.chosen, member)
 
     @cached_property
     def notes(self) -> Notes:
@@ -128,13 +162,16 @@ class Run:
 
     @property
     def _needs_note(self) -> bool:
-        return self._request.has_targets and any(e.is_folder for e in self._request.chosen.items)
+        """Whether a drive that repeats this request could delete the job's result (notes.py)."""
+        return self._request.has_targets and self._request.has_folders
 
     def progress(self) -> str:
-        done, total = self.record.done, self.record.total
-        return f"{done.files} of {format_count(total.files, 'file')}, {done.failed} failed"
+        done = self.record.done
+        total = format_count(self.record.total.files, "file")
+        return f"{done.files} of {total}, {done.failed} failed"
 
     def cancel(self) -> None:
+        """Stop before the next step, unless the job has stopped or has handled its last file."""
         if self.record.phase is not Phase.SETTLING and self.record.stop is None:
             self.record.stop = Stop.CANCELED
         self._wake.set()
@@ -159,12 +196,13 @@ class Run:
     async def left_behind(self, plan: Plan) -> LeftBehind | None:
         """Say what becomes of the versions that a checked move does not take along, if any."""
         request = self._request
-        if request.kind is not Kind.MOVE or not (
-            request.source != request.target or self.record.cost.without_history
-        ):
+        if request.kind is not Kind.MOVE:
             return None
-        buckets = self.task.files.bucket, self.task.target.bucket
-        comparison = Comparison(self._services.sharing, *buckets, request.chosen, plan)
+        if request.is_rename and not self.record.cost.without_history:
+            return None
+        source = self.task.files.bucket
+        target = self.task.target.bucket
+        comparison = Comparison(self._services.sharing, source, target, request.chosen, plan)
         return await comparison.left_behind()
 
     async def preview(self, duration_us: int) -> bool:
@@ -184,6 +222,7 @@ class Run:
     # --- the phases
 
     async def work(self) -> None:
+        """Run the job from its saved phase to its end. Settling follows even after a bug."""
         record = self.record
         try:
             if record.phase is Phase.CHECKING:
@@ -199,108 +238,160 @@ class Run:
             await self._settle()
             raise
         await self._settle()
-        # The console's report is an answer. A drive changes the note when it has answered.
-        is_reported = self._request.principal.kind is not PrincipalKind.KEY
-        if self._needs_note and record.stop not in (Stop.OBSTACLES, Stop.UNDECIDED):
-            is_complete = record.stop is None and not record.done.failed
-            # Writing it again repairs a note that another node's concurrent change has dropped.
-            if (is_answered := is_complete and is_reported) or not self.notes.is_unanswered:
-                await self.notes.write(is_answered=is_answered)
+        was_refused = record.stop in (Stop.OBSTACLES, Stop.UNDECIDED)
+        if self._needs_note and not was_refused:
+            await self._update_note()
+
+    async def _update_note(self) -> None:
+        """Mark an ended job's note as answered, or make sure that it is stored as unanswered."""
+        # The console's report is an answer. A drive changes the note itself when it has answered.
+        is_from_console = self._request.principal.kind is not PrincipalKind.KEY
+        if self.record.is_complete and is_from_console:
+            await self.notes.write(is_answered=True)
+        elif not self.notes.is_unanswered:  # Another node's concurrent change can drop a note.
+            await self.notes.write(is_answered=False)
 
     def _stop_for(self, error: GarageLiteError) -> None:
-        record, stop = self.record, Stop.ERROR
-        if isinstance(error, AccessDenied):
-            account = self._catalog.account(record.owner)
-            is_active = not record.owner or (account is not None and account.is_active)
-            stop = Stop.DENIED if is_active else Stop.ACCOUNT
-        elif isinstance(error, NoSuchBucket | QuotaExceeded):
-            stop = Stop.BUCKET if isinstance(error, NoSuchBucket) else Stop.QUOTA
-        if record.stop is None:
-            record.stop, record.message = stop, str(error.message)
+        """Record an error as the cause of the job's end, unless the job has an earlier cause."""
+        record = self.record
+        if record.stop is not None:
+            return
+        account = self._catalog.account(record.owner)
+        is_owner_active = not record.owner or (account is not None and account.is_active)
+        record.stop = stop_for(error, is_owner_active=is_owner_active)
+        record.message = str(error.message)
 
     async def _enter(self, phase: Phase) -> None:
-        self.record.phase, self.record.position = phase, Position()
+        self.record.phase = phase
+        self.record.position = Position()
         await self.job.checkpoint()
 
     @property
     def _is_at_end(self) -> bool:
         return self.record.position.item >= len(self._request.chosen.items)
 
+    @property
+    def _item(self) -> Item:
+        """The selected file or folder at the job's position."""
+        return self._request.chosen.items[self.record.position.item]
+
+    async def _next_page(self) -> Page:
+        """Return the keys at the job's position. Raises AccessDenied if a right has been lost."""
+        if self.record.fates and not self._acts_for_administrator():
+            # If the member's rights have been lowered, some grants must lose the new name again.
+            await self._following().begin(self.record.fates)
+        await self.task.authorize(self._item)
+        return await self.task.page(self.record.position)
+
+    def _is_missing_folder(self, page: Page) -> bool:
+        """Return whether a page shows that a folder to be moved or copied does not exist."""
+        if not self._request.has_targets or self._request.chosen.is_contents:
+            return False
+        is_whole_listing = not self.record.position.after and not page.next.after
+        return is_whole_listing and not page.entries
+
+    def _report(self, tally: Tally, key: bytes, failure: Failure) -> None:
+        """Add a file's failure to a tally, without revealing a name that the owner may not list.
+
+        Such a file is reported under the name of the selected folder.
+        """
+        is_named = self.task.is_named(key)
+        shown = key if is_named or self._may_list(parent_of(key)) else self._item.source
+        message = str(failure.message) if isinstance(failure, GarageLiteError) else ""
+        problem = Problem(shown.decode(errors="replace"), reason_of(failure), message)
+        tally.add_problem(problem, is_chosen=is_named)
+
+    def _may_list(self, folder: bytes) -> bool:
+        try:
+            return self.task.files.rights.may_list(folder)
+        except (AccessDenied, NoSuchBucket):
+            return False
+
+    # --- checking
+
     async def _check(self) -> None:
+        """Check all files, and begin the next phase unless the result refuses the job."""
         record = self.record
+        is_move = self._request.kind is Kind.MOVE
         while not self._is_at_end:
             await self._step(self._check_page)
-        if self._request.kind is Kind.MOVE and record.total.failed and not self._request.skip:
-            record.stop = Stop.OBSTACLES
+        # A move splits a folder only if the person has agreed to skip files.
+        if is_move and record.total.failed and not self._request.skip:
+            record.stop = Stop.OBSTACLES  # The next step raises _Stopped.
         await self._step(self.task.check_room)
-        if self._request.kind is Kind.MOVE:
+        if is_move:
             stopped = self.notes.stored(is_preview=False)
             plan = await self._step(partial(self.plan, stopped))
-            await stopped.change(stopped.outdated, {})  # The next preview then asks.
+            # A preview reads too few versions to see that these notes of stopped renames no longer
+            # hold. Without them, the next preview asks the person about the merge.
+            await stopped.change(stopped.outdated, {})
             if plan.undecided:
                 record.stop = Stop.UNDECIDED
                 return
-            record.fates, record.unmerged = plan.pack(), plan.unmerged
+            record.fates = plan.pack()
+            record.unmerged = plan.unmerged
         await self._enter(Phase.WORKING)
 
-    async def _page(self) -> tuple[list[Entry], Position]:
-        at = self.record.position
-        if self.record.fates and self._member:  # The member's rights may have been lowered.
-            await self._following().begin(self.record.fates)
-        await self.task.authorize(self._request.chosen.items[at.item])
-        return await self.task.page(at)
-
     async def _check_page(self) -> None:
-        record, task = self.record, self.task
-        entries, following = await self._page()
-        results: list[Cost | NotTransferred | GarageLiteError] = []
-        for batch in task.batches(entries):
+        """Add the files and obstacles of the next page to the record's totals."""
+        record = self.record
+        task = self.task
+        page = await self._next_page()
+        results: list[Cost | Failure] = []
+        for batch in task.batches(page.entries):
             results += await for_each(task.check, batch)
+        # A transient error repeats the whole page, so nothing of it may be counted before.
         for result in results:
-            if isinstance(result, GarageLiteError) and _is_transient(result):
+            if not isinstance(result, Cost) and is_transient(result):
                 raise result
-        for entry, result in zip(entries, results, strict=True):
+
+        for entry, result in zip(page.entries, results, strict=True):
             if isinstance(result, Cost):
                 record.total.add(entry.key, entry.size)
-                record.cost = Cost(*map(add, record.cost, result))
-            elif not _is_gone(result) or self.task.is_named(entry.key):
+                record.cost = record.cost.plus(result)
+                continue
+            has_left_folder = reason_of(result) is Reason.GONE and not task.is_named(entry.key)
+            if not has_left_folder:
                 self._report(record.total, entry.key, result)
-        if self._is_missing_folder(entries, following):
-            self._report(record.total, self._item_source, NotTransferred(Reason.GONE))
-        record.position = following
+        if self._is_missing_folder(page):
+            self._report(record.total, self._item.source, NotTransferred(Reason.GONE))
+        record.position = page.next
 
-    @property
-    def _item_source(self) -> bytes:
-        return self._request.chosen.items[self.record.position.item].source
-
-    def _is_missing_folder(self, entries: Sequence[Entry], following: Position) -> bool:
-        is_whole = not (entries or self.record.position.after or following.after)
-        return is_whole and self._request.has_targets and not self._request.chosen.is_contents
+    # --- working
 
     async def _handle_files(self) -> None:
-        record, request = self.record, self._request
-        if request.kind is Kind.MOVE:
+        record = self.record
+        await self._prepare_changes()
+        while True:
+            keys_before = record.done.keys
+            while not self._is_at_end:
+                await self._handle_page()
+            if not needs_another_pass(record, has_moved_keys=record.done.keys > keys_before):
+                return
+            record.passes += 1
+            record.position = Position()
+
+    async def _prepare_changes(self) -> None:
+        """Store what must be durable before a file moves: the record, the note and the grants."""
+        record = self.record
+        if self._request.kind is Kind.MOVE:
             await self._step(self._require_saved)
             if record.was_interrupted and not await self._has_confirmed_files():
-                # Another node may have finished the move, and these are then a later folder's.
-                self._keeps_all, record.fates[""] = True, Fate.STAYS
+                # Another node may have finished the move while this one was down. The files and the
+                # new grants under the old name then belong to a later folder of that name.
+                self._is_later_folder = True
+                record.fates[_UNPLANNED] = Fate.STAYS
         if self._needs_note:
             await self._step(partial(self.notes.write, is_answered=False, must=True))
         if Fate.FOLLOWS in record.fates.values():
             await self._step(lambda: self._following().begin(record.fates))
-        is_rename = request.kind is Kind.MOVE and request.source == request.target
-        repeats = is_rename and any(item.is_folder for item in request.chosen.items)
-        while True:
-            before = record.done.keys
-            while not self._is_at_end:
-                await self._handle_page()
-            has_moved = record.done.keys > before or (record.was_interrupted and not record.passes)
-            if not (repeats and has_moved) or record.done.failed or record.passes + 1 >= PASSES_MAX:
-                return
-            record.passes, record.position = record.passes + 1, Position()
 
     async def _require_saved(self) -> None:
-        """A move that began again would take its own files for those of another folder."""
+        """Save the record, or raise DiskUnavailable.
+
+        Otherwise a restart would check the move again, and would take the files that it has moved
+        for those of another folder.
+        """
         assert self.job.save is not None
         try:
             await self.job.save()
@@ -310,144 +401,148 @@ class Run:
             ) from error
 
     async def _has_confirmed_files(self) -> bool:
-        """Return whether anything is left that existed when the job was confirmed."""
+        """Return whether the old names still have anything from before the job's confirmation."""
         at = Position()
         while at.item < len(self._request.chosen.items):
-            entries, at = await self._step(partial(self.task.page, at))
-            if any(each.mtime_ms and not self.task.is_later(each.mtime_ms) for each in entries):
-                return True
+            page = await self._step(partial(self.task.page, at))
+            for entry in page.entries:
+                if entry.mtime_ms and not self.task.is_later(entry.mtime_ms):
+                    return True
+            at = page.next
         return False
 
     async def _handle_page(self) -> None:
-        """Count what disappears from the listing at once, and the rest with the new position."""
-        record, outcomes = self.record, dict[bytes, tuple[Entry, Outcome]]()
-        entries, following = await self._step(self._page)
-        for each in entries if self._keeps_all else ():
-            outcomes[each.key] = (
-                each,
-                _SILENT if each.size is None else NotTransferred(Reason.NEWER),
-            )
+        """Handle the next page batch by batch, count its files, and advance the position."""
+        record = self.record
+        page = await self._step(self._next_page)
+        attempts: dict[bytes, _Attempt] = {}
+        if self._is_later_folder:
+            attempts = {entry.key: _left_in_place(entry) for entry in page.entries}
         try:
-            for group in self.task.batches(entries):
-                await self._step(partial(self._handle, group, outcomes))
+            for batch in self.task.batches(page.entries):
+                await self._step(partial(self._handle_batch, batch, attempts))
         except (_Stopped, GarageLiteError):
-            self._count(outcomes)
+            self._count(attempts.values())
             raise
-        self._count(outcomes)
-        is_first_try = not (record.passes or record.was_interrupted)
-        if is_first_try and self._is_missing_folder(entries, following):
-            self._report(record.done, self._item_source, NotTransferred(Reason.GONE))
-        record.position = following
+        self._count(attempts.values())
+        # Later, the folder may be missing because this job has moved it.
+        is_first_pass = record.passes == 0 and not record.was_interrupted
+        if is_first_pass and self._is_missing_folder(page):
+            self._report(record.done, self._item.source, NotTransferred(Reason.GONE))
+        record.position = page.next
 
-    async def _handle(
-        self, group: Sequence[Entry], outcomes: dict[bytes, tuple[Entry, Outcome]]
-    ) -> None:
-        record, left = self.record, [each for each in group if each.key not in outcomes]
+    async def _handle_batch(self, batch: Sequence[Entry], attempts: dict[bytes, _Attempt]) -> None:
+        """Handle the entries that are not in `attempts` yet, and add those that need no retry.
+
+        Raises an error that stops the job, or else a transient one, so that the step is repeated.
+        """
+        record = self.record
+        entries = [entry for entry in batch if entry.key not in attempts]
         is_repeat = record.was_interrupted or self.waiting is not None
-        failure: GarageLiteError | None = None
-        await self._catalog.confirmed_bucket(self._request.source)  # `_hold_place` may have waited.
-        for entry, outcome in zip(
-            left, await self.task.act(left, is_repeat=is_repeat), strict=True
-        ):
-            if isinstance(outcome, GarageLiteError) and _is_transient(outcome):
-                failure = failure or outcome
-                continue
-            if _is_gone(outcome) and (is_repeat or record.passes or not self._is_missed(entry)):
-                outcome = _SILENT
-            elif outcome is None and self._request.kind is not Kind.COPY:
-                record.done.add(entry.key, entry.size)
-                outcome = _SILENT
-            elif isinstance(outcome, GarageLiteError) and self._is_fatal(outcome):
-                failure = outcome
-            outcomes[entry.key] = entry, outcome
-        if failure is not None:
-            raise failure
+        # `_hold_place` may have waited for so long that the bucket's settings are out of date.
+        await self._catalog.confirmed_bucket(self._request.source)
+        failures = await self.task.act(entries, is_repeat=is_repeat)
 
-    def _is_missed(self, entry: Entry) -> bool:
+        error: Failure | None = None
+        for entry, failure in zip(entries, failures, strict=True):
+            must_exist = self._must_exist(entry, is_repeat=is_repeat)
+            reaction = reaction_to(failure, record, must_exist=must_exist)
+            if reaction is Reaction.RETRY:
+                error = error or failure
+                continue
+            attempts[entry.key] = _Attempt(entry, reaction, failure)
+            if reaction is Reaction.COUNT_NOW:
+                record.done.add(entry.key, entry.size)
+            elif reaction is Reaction.REPORT_AND_STOP:
+                error = failure
+        if error is not None:
+            raise error
+
+    def _must_exist(self, entry: Entry, *, is_repeat: bool) -> bool:
+        """Return whether the report names a file that has disappeared.
+
+        It does if the person named the file for a move or copy, unless this job may have moved it.
+        """
+        if is_repeat or self.record.passes:
+            return False
         return self._request.has_targets and self.task.is_named(entry.key)
 
-    def _is_fatal(self, error: GarageLiteError) -> bool:
-        """A denial that the check did not foresee means that the owner has lost a right."""
-        if isinstance(error, AccessDenied) and not isinstance(error, ObjectLocked):
-            return Reason.DENIED not in self.record.total.reasons
-        return isinstance(error, QuotaExceeded | NoSuchBucket)
-
-    def _count(self, outcomes: dict[bytes, tuple[Entry, Outcome]]) -> None:
-        for entry, outcome in outcomes.values():
-            if outcome is None:
+    def _count(self, attempts: Iterable[_Attempt]) -> None:
+        """Count a page's copied and failed files. `_handle_batch` has counted the others."""
+        for attempt in attempts:
+            entry = attempt.entry
+            if attempt.reaction is Reaction.COUNT_WITH_PAGE:
                 self.record.done.add(entry.key, entry.size)
-            elif outcome is not _SILENT:
-                self._report(self.record.done, entry.key, outcome)
+            elif attempt.reaction in (Reaction.REPORT, Reaction.REPORT_AND_STOP):
+                assert attempt.failure is not None
+                self._report(self.record.done, entry.key, attempt.failure)
 
-    def _report(self, tally: Tally, key: bytes, error: BaseException) -> None:
-        """A key that the owner may not list is reported under the name of the selected folder."""
-        reason, message = Reason.ERROR, ""
-        if isinstance(error, NotTransferred):
-            reason = error.reason
-        elif isinstance(error, ObjectLocked | QuotaExceeded):
-            reason = Reason.LOCKED if isinstance(error, ObjectLocked) else Reason.QUOTA
-        elif isinstance(error, AccessDenied):
-            reason = Reason.DENIED
-        if isinstance(error, GarageLiteError):
-            message = str(error.message)
-        is_named, shown = self.task.is_named(key), self._item_source
-        with suppress(AccessDenied, NoSuchBucket):
-            shown = key if is_named or self.task.files.rights.may_list(parent_of(key)) else shown
-        problem = Problem(shown.decode(errors="replace"), reason, message)
-        tally.add_problem(problem, is_chosen=is_named)
+    # --- settling
 
     async def _settle(self) -> None:
-        record, self.waiting = self.record, None
-        if not record.fates:
+        """Give the grants and links of a move their final names, and report what stayed behind."""
+        record = self.record
+        self.waiting = None
+        if not record.fates:  # The job is no move, or has not passed its check.
             return
         if record.stop is Stop.OVERRULED:
-            # The grants and links under the old names may be those of a later folder by now.
-            await self._enter(Phase.SETTLING)
-            sharing, names = self._services.sharing, [e.source for e in self._request.chosen.items]
-            node = sharing.node.hex()[:16]
-            return await self._step(partial(end_moves, sharing, node, self._request.source, names))
-        if record.stop is not None and not (record.done.keys or record.was_interrupted):
-            record.fates = {"": Fate.STAYS}  # Nothing has moved.
-        # Saved first, so that no restart moves the files of a later folder with the old name.
+            await self._settle_overruled()
+            return
+        if record.stop is not None and not record.may_have_changed_files:
+            # No grant may follow. In a merge, it would open only the destination's other files.
+            record.fates = {_UNPLANNED: Fate.STAYS}
+        # The phase is saved first, so that no restart moves a later folder with the old name.
         await self._enter(Phase.SETTLING)
-        outdated = self._following().notes()
+        earlier_notes = self._following().notes()
         outcomes = await self._step(
             lambda: self._following().settle(record.fates, is_complete=record.stop is None)
         )
-        others = ((each, fate) for each, fate in outcomes.items() if fate is not Fate.FOLLOWS)
-        named = dict.fromkeys((fate, *party_of(each.holder)) for each, fate in others)
-        record.access = [list(each) for each in named][:NAMED_MAX]
-        if record.done.keys or record.was_interrupted:
+        record.access = _not_followed(outcomes)
+        if record.may_have_changed_files:
             with suppress(NoSuchBucket):
                 left = await self._step(partial(self.left_behind, Plan()))
                 record.left_behind = [left.readers, left.days] if left else None
-        await self._step(partial(self._note_what_is_left, outdated))
+        await self._step(partial(self._record_what_is_left, earlier_notes))
 
-    async def _note_what_is_left(self, outdated: set[str]) -> None:
-        """Prepare the second run of a move, or forget the first one."""
-        record, following, split = self.record, self._following(), list[str]()
+    async def _settle_overruled(self) -> None:
+        """End a move whose place another node has taken, and change only the grants it had begun.
+
+        Other grants and links under the old names may be those of a later folder by now.
+        """
+        await self._enter(Phase.SETTLING)
+        sharing = self._services.sharing
+        node = sharing.node.hex()[:16]
+        names = [item.source for item in self._request.chosen.items]
+        await self._step(partial(end_moves, sharing, node, self._request.source, names))
+
+    async def _record_what_is_left(self, earlier_notes: set[str]) -> None:
+        """Store what a second run of an incomplete move needs, in place of an earlier run's notes.
+
+        A folder that now has files under both names gets a note (core/store/files/continuing.py),
+        so that the second run does not count as a merge with another folder.
+        """
+        record = self.record
+        following = self._following()
         if record.stop is not None:
             record.left = await following.items_left()
-        if record.stop is not None or record.done.failed:
+        notes: dict[str, int] = {}
+        if not record.is_complete:
             split = await following.split(record.unmerged)
-        until = self._services.storage.tables.timestamps.next_date() if split else 0
-        notes = dict.fromkeys(split, until)
-        await self.notes.stored(is_preview=False).change(outdated, notes)
+            if split:
+                notes = dict.fromkeys(split, self._services.storage.tables.timestamps.next_date())
+        await self.notes.stored(is_preview=False).change(earlier_notes, notes)
 
-    async def _hold_place(self) -> None:
-        """A job that waits renews nothing, so that it blocks no other node for long."""
-        record = self.record
-        if self._claims is None or record.phase is Phase.SETTLING:
-            return
-        if not await self._claims.hold(record, renew=self.waiting is None):
-            record.stop = record.stop or Stop.OVERRULED
-            raise _Stopped
+    # --- one step
 
     async def _step(self, step: Callable[[], Awaitable[T]]) -> T:
-        """Take a step in the job's turn, and repeat it while its error is transient."""
+        """Take a step in the job's turn, and repeat it while its error is transient.
+
+        Raises _Stopped instead if the job has been stopped, unless the step is part of settling.
+        """
         failures = 0
         while True:
-            await asyncio.sleep(0)  # The reads of a single node may never wait.
+            # On a single node, reads may never suspend, and other tasks would get no turn.
+            await asyncio.sleep(0)
             try:
                 async with self._turn():
                     if self.record.stop is not None and self.record.phase is not Phase.SETTLING:
@@ -455,28 +550,52 @@ class Run:
                     await self._catalog.ensure_fresh()
                     await self._hold_place()
                     result = await step()
-            except _TRANSIENT as error:
-                if not _is_transient(error):
+            except GarageLiteError as error:
+                if not is_transient(error):
                     raise
-                if self.waiting is None:
-                    log.warning("%s waits: %s", self.job.name, error)
-                self.waiting, self.has_repeated, failures = error, True, failures + 1
+                self._start_waiting(error)
             else:
                 self.waiting = None
                 return result
-            with suppress(TimeoutError):
-                async with asyncio.timeout(backoff(failures, RETRY_SECONDS, RETRY_SECONDS_MAX)):
-                    await self._wake.wait()
-            self._wake.clear()
+            failures += 1
+            await self._pause(backoff(failures, RETRY_SECONDS, RETRY_SECONDS_MAX))
+
+    async def _hold_place(self) -> None:
+        """Raise _Stopped if a job of another node has taken this job's place (claims.py)."""
+        record = self.record
+        if self._claims is None or record.phase is Phase.SETTLING:
+            return
+        # A job that waits renews nothing, so that it blocks no other node for long.
+        if not await self._claims.hold(record, renew=self.waiting is None):
+            record.stop = record.stop or Stop.OVERRULED
+            raise _Stopped
+
+    def _start_waiting(self, error: GarageLiteError) -> None:
+        if self.waiting is None:
+            log.warning("%s waits: %s", self.job.name, error)
+        self.waiting = error
+        self.has_repeated = True
+
+    async def _pause(self, seconds: float) -> None:
+        """Wait for this long, or until the job is canceled."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._wake.wait()
+        self._wake.clear()
 
 
-_SILENT: Final = NotTransferred(Reason.GONE)
-"""The outcome of an entry that needs no further counting."""
+def _left_in_place(entry: Entry) -> _Attempt:
+    """Return the result for a key of a later folder. Only its current files are reported."""
+    if entry.size is None:
+        return _Attempt(entry, Reaction.IGNORE)
+    return _Attempt(entry, Reaction.REPORT, NotTransferred(Reason.NEWER))
 
 
-def _is_transient(error: BaseException) -> bool:
-    return isinstance(error, _TRANSIENT) and not isinstance(error, ContentGone)
-
-
-def _is_gone(outcome: object) -> bool:
-    return isinstance(outcome, NotTransferred) and outcome.reason is Reason.GONE
+def _not_followed(outcomes: Mapping[Follower, str]) -> list[list[str]]:
+    """Return `Record.access`: each distinct outcome and party that did not simply follow."""
+    distinct = dict.fromkeys(
+        (outcome, *party_of(follower.holder))
+        for follower, outcome in outcomes.items()
+        if outcome is not Fate.FOLLOWS
+    )
+    return [list(row) for row in distinct][:NAMED_MAX]

@@ -34,6 +34,7 @@ log = logging.getLogger(__name__)
 STEPS_MAX: Final = 2
 """Maximum steps in progress on a node."""
 OWN_JOBS_MAX: Final = 4
+"""Maximum active jobs of one person."""
 SHARED_JOBS_MAX: Final = 16
 """Beyond this number of active jobs, only people who have none start one."""
 JOBS_MAX: Final = 32
@@ -60,13 +61,16 @@ class FolderJobs:
         ended: JobFiles,
         on_end: Callable[[Record], None],
     ) -> None:
-        self.services, self._runner, self._on_end = services, runner, on_end
+        self.services = services
+        self._runner = runner
+        self._on_end = on_end
         self._store = JobStore(Record, active, ended)
         self._runs: dict[str, Run] = {}
         self._steps = asyncio.Semaphore(STEPS_MAX)
         self._turns: dict[str, asyncio.Lock] = {}
         self._claims = Claims(services)
         self._starting: dict[str, Request] = {}
+        """The jobs that are being announced to the other nodes. They exclude others already."""
 
     async def load(self) -> FolderJobs:
         """Read the records, and resume the jobs that have not ended. Raises OSError."""
@@ -91,22 +95,31 @@ class FolderJobs:
 
     def draft(self, request: Request) -> Run:
         """Return a job that has not started, to be checked and previewed."""
-        id_, account = self.services.storage.entropy.token(8).hex(), self._key_account(request)
-        record = Record(id_, request, key_account=account, created_ms=0, created_clock=0)
+        job_id = self.services.storage.entropy.token(8).hex()
+        account = self._key_account(request)
+        record = Record(job_id, request, key_account=account, created_ms=0, created_clock=0)
         return Run(self.services, record)
 
     def _key_account(self, request: Request) -> str:
         return self.services.store.catalog.account_of_key(request.principal.id)
+
+    def _person(self, request: Request) -> str:
+        """Return the id for which a job is counted. An account's keys share its limit."""
+        return self._key_account(request) or request.principal.id
 
     def repeated(self, request: Request) -> Record | None:
         """Return the person's active job that does the same, if there is one.
 
         A second deletion is not the same, because it also means the files added since the first.
         """
-        for each in (run.record for run in self._runs.values()):
-            is_same = each.request._replace(principal=request.principal) == request
-            if is_same and each.request.principal.id == request.principal.id and each.stop is None:
-                return None if request.kind is Kind.DELETE else each
+        if request.kind is Kind.DELETE:
+            return None
+        for run in self._runs.values():
+            other = run.record.request
+            is_same_person = other.principal.id == request.principal.id
+            is_same_work = other._replace(principal=request.principal) == request
+            if is_same_person and is_same_work and run.record.stop is None:
+                return run.record
         return None
 
     async def start(
@@ -118,8 +131,14 @@ class FolderJobs:
         TooBusy or Unavailable. `confirmed` has the time and timestamp of a job that it continues.
         """
         storage = self.services.storage
-        now = storage.clock.now_ms(), await storage.tables.timestamps.next_durable()
-        record.created_ms, record.created_clock = map(min, now, confirmed or now)
+        record.created_ms = storage.clock.now_ms()
+        record.created_clock = await storage.tables.timestamps.next_durable()
+        if confirmed:
+            # Continuing is no new confirmation, so files written since the first job are kept. The
+            # values come from the client, and must not lie in the future.
+            confirmed_ms, confirmed_clock = confirmed
+            record.created_ms = min(record.created_ms, confirmed_ms)
+            record.created_clock = min(record.created_clock, confirmed_clock)
         for _ in range(int(patience / _POLL_SECONDS)):  # Jobs of other nodes signal no end.
             if self.hindrance(record.request) is None:
                 break
@@ -131,7 +150,7 @@ class FolderJobs:
         await self._launch(record).job.checkpoint()
 
     async def _claim(self, record: Record) -> None:
-        """Raise OperationAborted if a job of another node is in the way."""
+        """Announce a job to the other nodes. Raises OperationAborted if its place is taken."""
         self._starting[record.id] = record.request
         self._claims.add(record)
         try:
@@ -151,9 +170,8 @@ class FolderJobs:
         places = Places.of(request)
         if any(places.excludes(Places.of(one)) for one in others) or self._claims.is_taken(request):
             return _overlap()
-        asker, *askers = (self._key_account(one) or one.principal.id for one in (request, *others))
-        own = askers.count(asker)
-        if own >= OWN_JOBS_MAX or len(others) >= (SHARED_JOBS_MAX if own else JOBS_MAX):
+        people = [self._person(other) for other in others]
+        if not _has_room(all_jobs=len(others), persons_jobs=people.count(self._person(request))):
             return TooBusy(
                 coded("folder_job.too_many", "Too many jobs are running. Wait until one has ended.")
             )
@@ -161,7 +179,8 @@ class FolderJobs:
 
     async def wait(self, record: Record, seconds: float) -> None:
         """Return when the job has ended, or after this time."""
-        if (run := self._runs.get(record.id)) is not None and run.job.task is not None:
+        run = self._runs.get(record.id)
+        if run is not None and run.job.task is not None:
             await asyncio.wait([run.job.task], timeout=seconds)
 
     async def cancel(self, record: Record) -> None:
@@ -178,7 +197,8 @@ class FolderJobs:
     def _launch(self, record: Record) -> Run:
         record.launched_us = self.services.storage.clock.monotonic_us()
         turn = partial(self._turn, record.owner)
-        run = self._runs[record.id] = Run(self.services, record, turn, self._claims)
+        run = Run(self.services, record, turn, self._claims)
+        self._runs[record.id] = run
         run.job = Job(
             f"Folder {record.request.kind} {record.id}",
             run.work,
@@ -197,22 +217,27 @@ class FolderJobs:
             yield
 
     async def _save(self, record: Record) -> None:
-        """A job that waits writes nothing, so that the disk can sleep."""
-        place = record.phase, record.passes, record.position
-        mark = (place, record.stop, record.done.keys, bool(record.behind_ms))
+        """Store a record if its job has advanced, so that the disk can sleep while a job waits."""
+        progress = (record.phase, record.passes, record.position, record.done.keys)
+        was_clock_set_back = bool(record.behind_ms)
+        mark = (progress, record.stop, was_clock_set_back)
         await self._store.save(record.id, record, mark)
 
     async def _finish(self, run: Run, state: JobState, error: str | None) -> None:
+        """Turn the record of an ended job into its report, and free the job's places."""
         record = run.record
         if error is not None:
-            record.stop, record.message = Stop.ERROR, error
+            record.stop = Stop.ERROR
+            record.message = error
         if record.stop is not None:
             state = JobState.CANCELED if record.stop is Stop.CANCELED else JobState.FAILED
         elif run.has_repeated and not record.done.failed:
-            done, total = record.done, record.total
-            done.files, done.size = max(done.files, total.files), max(done.size, total.size)
+            # Every file is done, but an attempt that was cut short did not count its files.
+            record.done.files = max(record.done.files, record.total.files)
+            record.done.size = max(record.done.size, record.total.size)
         log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
-        record.fates, record.unmerged = {}, []
+        record.fates = {}
+        record.unmerged = []
         try:
             await self._store.finish(record.id, replace(record, state=state))
         finally:
@@ -226,7 +251,15 @@ class FolderJobs:
             await self._store.clean()
 
 
+def _has_room(*, all_jobs: int, persons_jobs: int) -> bool:
+    """Return whether a person may start a job, by the numbers of jobs that are active."""
+    if persons_jobs == 0:
+        return all_jobs < JOBS_MAX
+    return persons_jobs < OWN_JOBS_MAX and all_jobs < SHARED_JOBS_MAX
+
+
 def _displaced(ended: list[Record]) -> Record:
     """Return the oldest report of the person who has most."""
-    owner = Counter(each.owner for each in ended).most_common(1)[0][0]
+    reports = Counter(each.owner for each in ended)
+    owner = max(reports, key=lambda person: reports[person])
     return next(each for each in ended if each.owner == owner)

@@ -1,4 +1,15 @@
-"""What each kind of job on a folder lists, checks and does. `run.py` repeats and reports it."""
+"""What each kind of job on a folder lists, checks and does. `run.py` repeats and reports it.
+
+A job acts on the files that a person has selected and confirmed. It goes through `Files`, which
+decides each file by that person's rights at that moment.
+
+- A deletion deletes the files that have not been written since the confirmation. They go to the
+  bin if the bucket has one.
+- A move takes a file from its old name only once the file is at its new name.
+- A move or copy replaces a different file only if the person chose `replace`, and only if neither
+  file has been written since the confirmation.
+- A restore brings files back from the bin.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +39,7 @@ from garage_lite.core.store.versions.deleted import DeletedObject, DeletedPositi
 from garage_lite.core.table.version_history import TOP, decode_versions
 from garage_lite.core.tasks import TimeSlice
 from garage_lite.core.workers.folders.record import Cost, Kind, Position, Record
+from garage_lite.core.workers.folders.rules import Failure
 
 T = TypeVar("T")
 
@@ -50,25 +62,34 @@ class Entry(NamedTuple):
     key: bytes
     size: int | None
     """None if the key has no current file."""
-    mtime_ms: int = 0
+    mtime_ms: int | None = None
     deleted: DeletedObject | None = None
-    weight: int = 0
-    """An estimate of the rows that a move or copy writes."""
+    """What a restore brings back."""
+    weight: int | None = None
+    """An estimate of the rows that a move or copy writes, once it is known."""
 
 
-Outcome = NotTransferred | GarageLiteError | None
-"""What kept an entry from being handled, if anything."""
-_Page = tuple[list[Entry], bytes | None]
-"""Entries, and the key after which the next page starts."""
+class Page(NamedTuple):
+    entries: list[Entry]
+    next: Position
+    """The job's position after these entries."""
+
+
+class _Listed(NamedTuple):
+    """A part of one folder's listing."""
+
+    entries: list[Entry]
+    last_key: bytes | None
+    """The key after which the listing continues, or None at its end."""
 
 
 async def for_each(
     step: Callable[[Entry], Awaitable[T]], entries: Sequence[Entry]
-) -> list[T | NotTransferred | GarageLiteError]:
+) -> list[T | Failure]:
     """Take a step for all entries concurrently, so that their writes share syncs."""
     time_slice = TimeSlice()
 
-    async def outcome_of(entry: Entry) -> T | NotTransferred | GarageLiteError:
+    async def outcome_of(entry: Entry) -> T | Failure:
         await time_slice.wait()
         try:
             return await step(entry)
@@ -79,7 +100,12 @@ async def for_each(
 
 
 def _weight_of(size: int | None) -> int:
+    """Estimate the rows that a version of this size has: a few, and one for each block."""
     return 4 + (size or 0) // MIB
+
+
+def _has_same_content(one: ObjectVersion, other: ObjectVersion) -> bool:
+    return one.size == other.size and one.etag_text == other.etag_text
 
 
 class Task(ABC):
@@ -88,8 +114,11 @@ class Task(ABC):
 
     def __init__(self, services: FolderServices, record: Record) -> None:
         """Raises NoSuchBucket."""
-        self._services, self._record, self._request = services, record, record.request
-        self._chosen, catalog = record.request.chosen, services.store.catalog
+        self._services = services
+        self._record = record
+        self._request = record.request
+        self._chosen = record.request.chosen
+        catalog = services.store.catalog
         bucket = catalog.bucket_by_id(record.request.source)
         self.files = Files(services.store, record.request.principal, bucket)
         self.target = self.files.in_bucket(catalog.bucket_by_id(record.request.target))
@@ -97,6 +126,7 @@ class Task(ABC):
     async def authorize(self, item: Item) -> None:
         """Raise AccessDenied if an item's name alone refuses it. Each file is decided as well."""
         if self._chosen.is_contents:
+            # The folder itself stays, so it is enough that the person may list a part of it.
             self.files.rights.listable(item.source)
             return
         await self._authorize(item)
@@ -112,45 +142,56 @@ class Task(ABC):
         item = self._chosen.item_of(key)
         return item is not None and not item.is_folder
 
-    async def page(self, at: Position) -> tuple[list[Entry], Position]:
-        """Return the next selected keys, and the position after them."""
+    async def page(self, at: Position) -> Page:
+        """Return the next selected keys: a part of one folder, or consecutive named files."""
         items = self._chosen.items
-        if not (item := items[at.item]).is_folder:
+        item = items[at.item]
+        if not item.is_folder:
             files = takewhile(lambda each: not each.is_folder, items[at.item : at.item + PAGE_KEYS])
             keys = [each.source for each in files]
-            return await self._named(keys), Position(at.item + len(keys))
-        entries, after = await self._below(item.source, at.after)
+            return Page(await self._look_up(keys), Position(at.item + len(keys)))
+
+        listed = await self._list_folder(item.source, at.after)
+        entries = listed.entries
         if self._chosen.is_contents:
+            # "Select all" means only what the person could see, without the excluded names.
             scope = self.files.rights.listable(item.source)
             entries = [one for one in entries if self._is_chosen(one.key) and scope.shows(one.key)]
-        return entries, Position(at.item + 1) if after is None else Position(at.item, after)
+        if listed.last_key is None:
+            return Page(entries, Position(at.item + 1))
+        return Page(entries, Position(at.item, listed.last_key))
 
     def batches(self, entries: Sequence[Entry]) -> Iterator[list[Entry]]:
         """Split a page into the entries that are handled at a time."""
-        batch, weight = list[Entry](), 0
+        batch: list[Entry] = []
+        weight = 0
         for entry in entries:
             batch.append(entry)
-            weight += entry.weight
-            if len(batch) == self.width or weight >= BATCH_WEIGHT or entry is entries[-1]:
+            weight += entry.weight or 0
+            if len(batch) == self.width or weight >= BATCH_WEIGHT:
                 yield batch
-                batch, weight = [], 0
+                batch = []
+                weight = 0
+        if batch:
+            yield batch
 
     def _is_chosen(self, key: bytes) -> bool:
         return self._chosen.item_of(key) is not None
 
-    async def _named(self, keys: Sequence[bytes]) -> list[Entry]:
-        found = await self.files.store.objects.heads(self._request.source, keys)
+    async def _look_up(self, keys: Sequence[bytes]) -> list[Entry]:
+        """Return the entries of files that were selected by name, including missing ones."""
+        versions = await self.files.store.objects.heads(self._request.source, keys)
         return [
-            Entry(key, one.size, one.mtime_ms) if one else Entry(key, None)
-            for key, one in zip(keys, found, strict=True)
+            Entry(key, version.size, version.mtime_ms) if version else Entry(key, size=None)
+            for key, version in zip(keys, versions, strict=True)
         ]
 
-    async def _below(self, folder: bytes, after: bytes) -> _Page:
+    async def _list_folder(self, folder: bytes, after: bytes) -> _Listed:
         page = await self.files.store.listing.objects(
             self._request.source, prefix=folder, after=after, limit=PAGE_KEYS
         )
         entries = [Entry(each.key, each.size, each.mtime_ms) for each in page.entries]
-        return entries, None if page.next is None else entries[-1].key
+        return _Listed(entries, None if page.next is None else entries[-1].key)
 
     @abstractmethod
     async def _authorize(self, item: Item) -> None: ...
@@ -160,25 +201,33 @@ class Task(ABC):
         """Raise what would keep an entry from being handled, and change nothing."""
 
     @abstractmethod
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
-        """Handle entries. `is_repeat` says that an interrupted attempt may have handled them."""
+    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
+        """Handle entries, and return the failure of each, if any.
+
+        `is_repeat` says that an interrupted attempt may have handled them already.
+        """
 
     async def check_room(self) -> None:
         """Raise QuotaExceeded if the checked files don't fit into the destination."""
-        size, count, _ = self._record.cost
-        source, target = self.files.bucket, self.target.bucket
-        if not (has_quotas(target) and (size > 0 or count > 0)):
+        cost = self._record.cost
+        source = self.files.bucket
+        target = self.target.bucket
+        adds_anything = cost.size > 0 or cost.objects > 0
+        if not (has_quotas(target) and adds_anything):
             return
-        quotas, growth = self._services.storage.quotas, Growth(size, 0, count)
+        quotas = self._services.storage.quotas
+        growth = Growth(cost.size, 0, cost.objects)
         frees_space = self._request.kind is Kind.MOVE and source.versioning.value == Versioning.OFF
         if frees_space and source.documents.get(CREATOR) == target.documents.get(CREATOR):
-            return check_growth(target, await quotas.usage(target.id), growth)
+            # The account's total stays the same, so only the bucket's quota can be exceeded.
+            check_growth(target, await quotas.usage(target.id), growth)
+            return
 
         async def measure() -> Growth:
             return growth
 
         async with quotas.reserving(target, measure):
-            return None
+            return  # The reservation has checked the quotas of the bucket and of its account.
 
 
 class Transfer(Task):
@@ -188,54 +237,64 @@ class Transfer(Task):
     def _is_move(self) -> bool:
         return self._request.kind is Kind.MOVE
 
-    @property
-    def is_rename(self) -> bool:
-        return self._is_move and self._request.source == self._request.target
-
     async def _authorize(self, item: Item) -> None:
-        source, target, replace = item.source, item.target, self._request.replace
+        replace = self._request.replace
         await self.files.require_transfer(
-            source, self.target, target, is_move=self._is_move, replace=replace
+            item.source, self.target, item.target, is_move=self._is_move, replace=replace
         )
 
-    async def _below(self, folder: bytes, after: bytes) -> _Page:
-        """A rename also takes the deleted files along."""
-        if not (self.is_rename and self.files.rights.may_list(folder, LIST_VERSIONS, deep=True)):
-            return await super()._below(folder, after)
+    async def _list_folder(self, folder: bytes, after: bytes) -> _Listed:
+        """List the next files. A rename takes deleted files along if the person may list them."""
+        rights = self.files.rights
+        with_deleted = self._request.is_rename and rights.may_list(folder, LIST_VERSIONS, deep=True)
+        if not with_deleted:
+            return await super()._list_folder(folder, after)
         page = await self.files.store.listing.versions(
             self._request.source, prefix=folder, key_marker=after, limit=PAGE_KEYS
         )
-        weights = Counter({page.next.key: _HEAVY} if page.next else {})  # It may have more.
-        for each in page.entries:
-            weights[each.key] += _weight_of(each.size)
-        entries = [
-            Entry(e.key, None if e.is_marker else e.size, e.mtime_ms, weight=weights[e.key])
-            for e in page.entries
-            if e.is_latest
-        ]
-        return entries, None if page.next is None else page.next.key
+        last_key = None if page.next is None else page.next.key
+        weights = Counter[bytes]()
+        if last_key is not None:
+            weights[last_key] = _HEAVY  # It may have more versions than this page shows.
+        for version in page.entries:
+            weights[version.key] += _weight_of(version.size)
+        entries = []
+        for version in page.entries:
+            if version.is_latest:
+                size = None if version.is_marker else version.size
+                weight = weights[version.key]
+                entries.append(Entry(version.key, size, version.mtime_ms, weight=weight))
+        return _Listed(entries, last_key)
 
-    async def page(self, at: Position) -> tuple[list[Entry], Position]:
-        entries, following = await super().page(at)
-        least = 0 if self._services.storage.tables.single_node else _CLUSTER_WEIGHT
-        if self._is_move and not self.is_rename and has_quotas(self.target.bucket):
-            least = _HEAVY  # A quota may cover both buckets, and count the batch's files twice.
+    async def page(self, at: Position) -> Page:
+        """Return the next selected keys with their weights."""
+        page = await super().page(at)
+        lowest = self._lowest_weight()
         weighed = []
-        for entry in entries:
-            weight = entry.weight or await self._weigh(entry)
-            weighed.append(entry._replace(weight=min(max(least, weight), _HEAVY)))
-        return weighed, following
+        for entry in page.entries:
+            weight = await self._weigh(entry) if entry.weight is None else entry.weight
+            weighed.append(entry._replace(weight=min(max(lowest, weight), _HEAVY)))
+        return Page(weighed, page.next)
+
+    def _lowest_weight(self) -> int:
+        """Return the weight that even a small file gets, which limits the files of a batch."""
+        is_between_buckets = self._is_move and not self._request.is_rename
+        if is_between_buckets and has_quotas(self.target.bucket):
+            return _HEAVY  # A quota may cover both buckets, and count the batch's files twice.
+        return 0 if self._services.storage.tables.single_node else _CLUSTER_WEIGHT
 
     async def _weigh(self, entry: Entry) -> int:
-        if not self.is_rename:
+        """Estimate the rows that a file's transfer writes. A rename writes all its versions."""
+        if not self._request.is_rename:
             return _weight_of(entry.size)
         prefix = object_prefix(self._request.source, entry.key)
         rows = await self._services.storage.tables.active.versions_if_local(prefix)
-        if rows is None or len(rows) >= TOP:
+        if rows is None or len(rows) >= TOP:  # The length of its history is unknown.
             return _HEAVY
         return sum(_weight_of(version.size) for version in decode_versions(rows))
 
     def _new_key(self, entry: Entry) -> bytes:
+        """Return a file's new name. Raises NotTransferred if that name is itself selected."""
         new_key = self._chosen.target_of(entry.key)
         assert new_key is not None
         if self._request.source == self._request.target and self._is_chosen(new_key):
@@ -244,91 +303,130 @@ class Transfer(Task):
         return new_key
 
     def _takes_deleted(self, entry: Entry) -> bool:
-        return self.is_rename and not self.is_named(entry.key)
+        """Return whether a key moves even if its file is in the bin, as part of its folder."""
+        return self._request.is_rename and not self.is_named(entry.key)
 
     async def check(self, entry: Entry) -> Cost:
-        key, new_key, replace = entry.key, self._new_key(entry), self._request.replace
+        key = entry.key
+        new_key = self._new_key(entry)
+        replace = self._request.replace
         if self._request.is_repeat and await self._copied(key, new_key):
             return Cost()
-        if not self._is_move:
-            await self.files.check_copy(key, self.target, new_key, replace=replace)
-        else:
-            has_history = await self.files.check_move(
+        if self._is_move:
+            history_follows = await self.files.check_move(
                 key, self.target, new_key, replace=replace, deleted=self._takes_deleted(entry)
             )
-            if has_history:
+            if history_follows:  # Nothing stays behind, so the bucket does not grow.
                 return Cost()
-        bucket, stays = self.target.bucket, int(self.is_rename and not key.endswith(b"/"))
-        if entry.size is None or not has_quotas(bucket):
-            return Cost(without_history=stays)
-        (there,) = await self.files.store.objects.heads(bucket.id, [new_key])
-        is_replaced = there and there.null and bucket.versioning.value != Versioning.ENABLED
-        size = entry.size - (there.size if there and is_replaced else 0)
-        return Cost(size, int(there is None and not self.is_rename), stays)
+        else:
+            await self.files.check_copy(key, self.target, new_key, replace=replace)
+        return await self._cost_of_copy(entry, new_key)
 
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
-        self.files.keeps, is_repeat = self._keeps, is_repeat or self._request.is_repeat
+    async def _cost_of_copy(self, entry: Entry, new_key: bytes) -> Cost:
+        """Return the cost of a file of which only the current version reaches the new name."""
+        bucket = self.target.bucket
+        leaves_history = self._request.is_rename and not entry.key.endswith(b"/")
+        cost = Cost(without_history=1 if leaves_history else 0)
+        if entry.size is None or not has_quotas(bucket):
+            return cost
+        (existing,) = await self.files.store.objects.heads(bucket.id, [new_key])
+        if existing is None:
+            return cost._replace(size=entry.size, objects=0 if self._request.is_rename else 1)
+        removes_existing = existing.null and bucket.versioning.value != Versioning.ENABLED
+        freed_bytes = existing.size if removes_existing else 0
+        return cost._replace(size=entry.size - freed_bytes)
+
+    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
+        self.files.keeps = self._keeps
+        is_repeat = is_repeat or self._request.is_repeat
         return await for_each(lambda entry: self._act(entry, is_repeat), entries)
 
-    def _keeps(self, new: ObjectVersion, there: ObjectVersion) -> bool:
-        """Nobody has chosen that a later file replaces anything, or is replaced."""
-        writes = (there, new) if there.has_data else (there,)
-        is_later = any(self._record.is_before(each, self.files.store.clock) for each in writes)
-        return is_later and (new.size, new.etag_text) != (there.size, there.etag_text)
+    def _keeps(self, incoming: ObjectVersion, existing: ObjectVersion) -> bool:
+        """Return whether the destination's file or delete marker stays in spite of `replace`.
+
+        The person chose to replace what existed at the confirmation. That choice covers neither a
+        later change of the destination, nor a later file that would replace one there.
+        """
+        clock = self.files.store.clock
+        is_later = self._record.is_before(existing, clock) or (
+            existing.has_data and self._record.is_before(incoming, clock)
+        )
+        return is_later and not _has_same_content(incoming, existing)
 
     async def _act(self, entry: Entry, is_repeat: bool) -> None:
+        """Move or copy one file. A repeated attempt continues from an earlier attempt's copy."""
         new_key = self._new_key(entry)
-        copied = await self._copied(entry.key, new_key) if is_repeat else None
+        if not is_repeat:
+            await self._transfer(entry, new_key, copied=None)
+            return
+        copied = await self._copied(entry.key, new_key)
         try:
             await self._transfer(entry, new_key, copied)
         except NotTransferred as error:
             # A disk that hung may have stored the earlier attempt's copy only now.
-            is_late = is_repeat and copied is None and error.reason is Reason.EXISTS
-            if not is_late or (copied := await self._copied(entry.key, new_key)) is None:
+            may_be_late_copy = copied is None and error.reason is Reason.EXISTS
+            if not may_be_late_copy:
+                raise
+            copied = await self._copied(entry.key, new_key)
+            if copied is None:
                 raise
             await self._transfer(entry, new_key, copied)
 
     async def _transfer(self, entry: Entry, new_key: bytes, copied: ObjectVersion | None) -> None:
-        replace = self._request.replace
+        """Move or copy one file. `copied` is its version if the new name has that content already.
+
+        A copy then has nothing left to do. A move must still take the file from its old name, and
+        may replace the equal file for that.
+        """
         if self._is_move:
-            deleted, replace = self._takes_deleted(entry), replace or copied is not None
+            replace = self._request.replace or copied is not None
+            deleted = self._takes_deleted(entry)
             await self.files.move(
                 entry.key, self.target, new_key, replace=replace, deleted=deleted, copied=copied
             )
         elif copied is None:
-            await self.files.copy(entry.key, self.target, new_key, replace=replace)
+            await self.files.copy(entry.key, self.target, new_key, replace=self._request.replace)
 
     async def _copied(self, key: bytes, new_key: bytes) -> ObjectVersion | None:
-        """Return the file if its content has been written to the new name since the job began."""
+        """Return a file's version if an earlier attempt seems to have copied it to the new name.
+
+        The copy must have the same content. It must also be no older than the job, unless the job
+        repeats an earlier request.
+        """
         objects = self.files.store.objects
-        (here,) = await objects.heads(self._request.source, [key])
-        (there,) = await objects.heads(self._request.target, [new_key])
-        if here is None or there is None:
+        (original,) = await objects.heads(self._request.source, [key])
+        (copy,) = await objects.heads(self._request.target, [new_key])
+        if original is None or copy is None:
             return None
-        is_new = there.mtime_ms == self._record.created_ms or self.is_later(there.mtime_ms)
-        if not (is_new or self._request.is_repeat):
+        is_since_start = copy.mtime_ms == self._record.created_ms or self.is_later(copy.mtime_ms)
+        if not (is_since_start or self._request.is_repeat):
             return None
-        return here if (here.size, here.etag_text) == (there.size, there.etag_text) else None
+        return original if _has_same_content(original, copy) else None
 
 
 class Deletion(Task):
     async def _authorize(self, item: Item) -> None:
         await self.files.authorize(self.files.rights.facts("DeleteObject", item.source))
 
-    async def _named(self, keys: Sequence[bytes]) -> list[Entry]:
-        return [each for each in await super()._named(keys) if each.size is not None]
+    async def _look_up(self, keys: Sequence[bytes]) -> list[Entry]:
+        """Return only the files that exist. Deleting a missing file is no failure."""
+        return [each for each in await super()._look_up(keys) if each.size is not None]
 
     async def check(self, entry: Entry) -> Cost:
         await self._authorize(Item(entry.key))
         return Cost()
 
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
+    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
         return [*await self.files.delete_older([each.key for each in entries], self._record)]
 
 
 class Restoring(Task):
     async def authorize(self, item: Item) -> None:
-        """A row of the bin can be a folder above those that a member was given."""
+        """Raise AccessDenied if a prefix alone refuses the restore. Each file is decided as well.
+
+        A row of the bin can be the whole bucket, or a folder above those of a member's grants. For
+        such a prefix, it is enough that the person may list some versions below it.
+        """
         self.files.rights.listable(item.source, LIST_VERSIONS)
         if item.source and self.files.rights.may_list(item.source):
             await self._authorize(item)
@@ -336,28 +434,36 @@ class Restoring(Task):
     async def _authorize(self, item: Item) -> None:
         await self.files.authorize_copy(item.source, None, self.files, item.source)
 
-    async def page(self, at: Position) -> tuple[list[Entry], Position]:
-        prefix, selection = self._chosen.items[at.item].source, self._request.deleted
+    async def page(self, at: Position) -> Page:
+        """Return the next selected files of the bin.
+
+        A job's position can only lie between two keys. A listing that ends among the delete markers
+        of a key is therefore cut back to its last file, or continued if it has none.
+        """
+        prefix = self._chosen.items[at.item].source
+        selection = self._request.deleted
         assert selection is not None
         start = DeletedPosition(VersionListMarker(at.after, None))
         while True:
-            found, _, following = await self.files.selected_deleted(selection, prefix, start)
-            entries = [Entry(each.version.key, each.version.size, deleted=each) for each in found]
-            if following is None:
-                return entries, Position(at.item + 1)
-            if following.deletion is None:
-                return entries, Position(at.item, following.marker.key)
-            if entries:  # The page ends among the delete markers of a later key.
-                return entries, Position(at.item, entries[-1].key)
-            start = following
+            deleted, _, end = await self.files.selected_deleted(selection, prefix, start)
+            entries = [Entry(each.version.key, each.version.size, deleted=each) for each in deleted]
+            if end is None:
+                return Page(entries, Position(at.item + 1))
+            ends_between_keys = end.deletion is None
+            if ends_between_keys:
+                return Page(entries, Position(at.item, end.marker.key))
+            if entries:
+                return Page(entries, Position(at.item, entries[-1].key))
+            start = end
 
     async def check(self, entry: Entry) -> Cost:
         assert entry.deleted is not None
-        files, version_id = self.files, entry.deleted.version.version_id
+        files = self.files
+        version_id = entry.deleted.version.version_id
         await files.authorize_copy(entry.key, None, files, entry.key, version_id=version_id)
         return Cost()
 
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Outcome]:
+    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
         errors = await self.files.restore_found([each.deleted for each in entries if each.deleted])
         return [errors.get(each.key) for each in entries]
 
