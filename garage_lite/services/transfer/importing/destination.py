@@ -1,8 +1,13 @@
 """A bucket of this cluster as the destination of an import.
 
-An import replaces only what an import of the same source bucket has written, unless it is told to
-overwrite. Every write is conditional on the version that this decision was based on, so a client's
+An import replaces only what an import of the same source has written, unless the owner chose
+`overwrite` (replacing.py). Even then it keeps what a user has written or deleted since the import
+began. Every write is conditional on the version that this decision was based on, so a client's
 concurrent write is never lost.
+
+With `versions`, the source's delete markers are copied under the same rules. The import may then
+also remove a version that it wrote earlier and that is out of order or unreadable (plan.py). It
+does so only after it has copied that version again.
 """
 
 from __future__ import annotations
@@ -48,11 +53,14 @@ from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.plan import (
     VERSIONS_PER_KEY_MAX,
     Plan,
-    has_same_content,
     is_copy_of,
     plan_for,
 )
 from garage_lite.services.transfer.importing.record import ImportOptions
+from garage_lite.services.transfer.importing.replacing import (
+    ObjectAction,
+    action_for_foreign_object,
+)
 from garage_lite.services.transfer.importing.writer import (
     VersionWriter,
     WriteTarget,
@@ -100,6 +108,8 @@ class LocalDestination:
         self._journal = journal
 
     async def _locally(self, step: Callable[[], Awaitable[T]]) -> T:
+        """Take a step in this cluster, with retries. Its errors become those of a transfer."""
+
         async def attempt() -> T:
             with local_errors():
                 return await step()
@@ -112,7 +122,8 @@ class LocalDestination:
         return self._histories(b"") if self._options.versions else self._objects()
 
     async def _objects(self, prefix: bytes = b"") -> AsyncGenerator[History, None]:
-        after, inclusive = b"", False
+        after = b""
+        inclusive = False
         while True:
             read = partial(self._listing.objects, self._bucket_id, prefix=prefix)
             page = await self._locally(partial(read, after=after, inclusive=inclusive))
@@ -160,9 +171,11 @@ class LocalDestination:
         return live_version_by_id(rows, version_id)
 
     def _is_imported(self, version: ObjectVersion) -> bool:
+        """Return whether an import of this same source wrote the version."""
         return bool(version.attributes.get(IMPORTED) == self._target.source_id)
 
     async def _bucket(self) -> Bucket:
+        """Return the bucket's present settings. Raises FatalError if it can't keep a history."""
         with local_errors():
             bucket = await self._catalog.confirmed_bucket(self._bucket_id)
         if self._options.versions and bucket.versioning.value != Versioning.ENABLED:
@@ -172,12 +185,17 @@ class LocalDestination:
     # --- copying
 
     def is_up_to_date(self, wanted: History, found: History) -> bool:
-        """A listing does not show whether the blocks are there."""
+        """Return False, because a listing does not show whether the blocks are there."""
         return False
 
     async def store(
         self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
+        """Copy the versions that a key lacks. `wanted` is the source's listing, `found` ours.
+
+        Return the bytes copied, or None if nothing has changed. Raises ObjectConflict if the key
+        has something that the import may not replace.
+        """
         key = wanted[0].key
         _check_key(key)
         if max(len(wanted), len(found)) > VERSIONS_PER_KEY_MAX:
@@ -185,36 +203,52 @@ class LocalDestination:
                 f"The key has more than {VERSIONS_PER_KEY_MAX} versions. Import its current"
                 " version without --versions."
             )
-        current = await self._version(key) if found else None
-        if found and (current is None or _entry_of(key, current)[:4] != found[0][:4]):
-            raise ObjectChanged("The object was changed here during the import.")
-        sizes = {entry.size for entry in wanted}
+        current = await self._listed_version(found[0]) if found else None
+        sizes = {entry.size for entry in wanted}  # A version of another size is no copy anyway.
         lost = {here for here in found if here.size in sizes and await self._is_lost(here, current)}
         plan = plan_for(wanted, found, lost)
-        if plan.missing and not self._options.overwrite:
-            if current is not None and not self._is_imported(current):
-                if found[0] in lost:
+        if not plan.missing:
+            has_changed = await self._recheck(source, plan, transfer)
+            return 0 if has_changed else None
+
+        if current is not None and not self._is_imported(current):
+            is_lost = found[0] in lost
+            match action_for_foreign_object(self._options, wanted, found[0], is_lost=is_lost):
+                case ObjectAction.KEEP_UNREADABLE:
                     raise ObjectConflict(_LOST)
-                if len(wanted) == 1 and has_same_content(wanted[0], found[0]):
+                case ObjectAction.KEEP_DIFFERENT:
+                    raise ObjectConflict(CONFLICT)
+                case ObjectAction.KEEP_EQUAL:
                     transfer.note(SAME_CONTENT)
                     return None
-                raise ObjectConflict(CONFLICT)
+        if not self._options.overwrite:
             await self._check_null_version(key)
-        is_changed = False
-        if self._options.recheck:
-            for entry, here in plan.present:
-                is_changed |= await self._update_details(source, entry, here, transfer)
-        if not plan.missing:
-            return 0 if is_changed else None
-        self._require_unchanged(wanted[0], current or await self._version(key))
+        await self._recheck(source, plan, transfer)
+        newest = current or await self._version(key)  # A listing of objects omits delete markers.
+        self._require_unchanged(wanted[0], newest)
         return await self._copy_missing(source, plan, current, transfer)
 
+    async def _listed_version(self, listed: Entry) -> ObjectVersion:
+        """Return a key's current version. Raises ObjectChanged unless it is the listed one."""
+        current = await self._version(listed.key)
+        if current is None or not _is_listed_as(current, listed):
+            raise ObjectChanged("The object was changed here during the import.")
+        return current
+
     def _require_unchanged(self, entry: Entry, newest: ObjectVersion | None) -> None:
-        """Raise ObjectConflict if a copy would undo what a user did after the import began."""
-        confirmed, clock = self._journal.record.confirmation, self._target.storage.clock
-        is_later = newest and confirmed and confirmed.is_before(newest, clock)
-        is_ours = newest and self._is_imported(newest)
-        if not is_ours and (is_later or self._journal.was_copied(entry)):
+        """Raise ObjectConflict if a copy would undo what a user did after the import began.
+
+        `newest` is the version or delete marker that the copy would supersede.
+        """
+        if newest is not None:
+            if self._is_imported(newest):
+                return
+            began = self._journal.record.confirmation
+            if began is not None and began.is_before(newest, self._target.storage.clock):
+                raise ObjectConflict(_LATER)
+        # A rename, or a deletion without versions, leaves no trace. But if this import has copied
+        # the entry and its copy is no longer there, a user must have taken it away.
+        if self._journal.was_copied(entry):
             raise ObjectConflict(_LATER)
 
     async def _is_lost(self, here: Entry, current: ObjectVersion | None) -> bool:
@@ -226,8 +260,12 @@ class LocalDestination:
         return not await self._locally(partial(has_content, storage, self._bucket_id, version))
 
     async def _check_null_version(self, key: str) -> None:
-        """While versioning is suspended, a write destroys the null version even if it is old."""
-        if (await self._locally(self._bucket)).versioning.value == Versioning.SUSPENDED:
+        """Raise ObjectConflict if a write would remove a version that this source did not write.
+
+        While versioning is suspended, a write removes the null version even if that is an old one.
+        """
+        bucket = await self._locally(self._bucket)
+        if bucket.versioning.value == Versioning.SUSPENDED:
             null = await self._version(key, NULL_VERSION_ID)
             if null is not None and null.has_data and not self._is_imported(null):
                 raise ObjectConflict(CONFLICT)
@@ -239,32 +277,42 @@ class LocalDestination:
         current: ObjectVersion | None,
         transfer: KeyTransfer,
     ) -> int:
-        """Copy in order. An old version that fails does not keep the newer ones out."""
-        failure: TransferError | None = None
-        size, was_unreachable = 0, False
+        """Copy the missing versions in order, remove their earlier copies, and return the size.
+
+        A version that fails does not keep the newer ones out. Its error is raised at the end.
+        """
+        first_failure: TransferError | None = None
+        duplicates = plan.misplaced
+        size = 0
+        was_unreachable = False
         for entry in plan.missing:
-            guard = WriteCondition(None if current else ANY, if_version=current)
             writer = VersionWriter(self._target, source, entry, transfer)
             try:
-                current = await writer.write(await self._locally(self._bucket), guard)
-                size, was_unreachable = size + entry.size, False
+                bucket = await self._locally(self._bucket)
+                current = await writer.write(bucket, if_still_current(current))
             except ObjectChanged:
                 raise
             except (ObjectError, TemporaryError) as error:
                 is_unreachable = isinstance(error, TemporaryError)
-                if entry.version_id is None or (is_unreachable and was_unreachable):
+                is_outage = is_unreachable and was_unreachable
+                if entry.version_id is None or is_outage:
                     raise
                 was_unreachable = is_unreachable
-                failure = failure or type(error)(f"Version {entry.version_id}: {error}")
-                plan.misplaced[:] = [one for one in plan.misplaced if not is_copy_of(entry, one)]
-        if self._options.versions:
-            for duplicate in plan.misplaced:
+                first_failure = first_failure or type(error)(f"Version {entry.version_id}: {error}")
+                # An earlier copy of this version is still the only one, and must stay.
+                duplicates = [here for here in duplicates if not is_copy_of(entry, here)]
+            else:
+                size += entry.size
+                was_unreachable = False
+        if self._options.versions:  # Otherwise an entry names the current version, the new copy.
+            for duplicate in duplicates:
                 await self._remove_duplicate(duplicate, transfer)
-        if failure is not None:
-            raise failure
+        if first_failure is not None:
+            raise first_failure
         return size
 
     async def _remove_duplicate(self, entry: Entry, transfer: KeyTransfer) -> None:
+        """Remove a version that has been copied again, if an import of this source wrote it."""
         version = await self._version(entry.key, entry.version_id)
         if version is None or not self._is_imported(version):
             return
@@ -279,6 +327,16 @@ class LocalDestination:
 
         await self._locally(remove)
 
+    async def _recheck(self, source: TransferSource, plan: Plan, transfer: KeyTransfer) -> bool:
+        """With `recheck`, update the versions that are here. Return whether any has changed."""
+        if not self._options.recheck:
+            return False
+        changes = [
+            await self._update_details(source, pair.wanted, pair.here, transfer)
+            for pair in plan.present
+        ]
+        return any(changes)
+
     async def _update_details(
         self, source: TransferSource, entry: Entry, here: Entry, transfer: KeyTransfer
     ) -> bool:
@@ -291,25 +349,44 @@ class LocalDestination:
             return False
         headers = await headers_of(source, entry, transfer)
         details = await transfer.retry(lambda: source.details(entry, headers))
-        bucket, objects = await self._locally(self._bucket), self._target.objects
-        new_tags, (retention, legal_hold) = storable(details, bucket, transfer)
-        place, lock = (here.key.encode(), version.version_id), lock_of(version.attributes)
+        bucket = await self._locally(self._bucket)
+        wanted = storable(details, bucket, transfer)
+        lock = lock_of(version.attributes)
+        objects = self._target.objects
+        key = here.key.encode()
+        version_id = version.version_id
+
         steps: list[Callable[[], Awaitable[object]]] = []
-        if new_tags != tags.from_attributes(version.attributes):
-            document = tags.document(new_tags) or None
+        if wanted.tags != tags.from_attributes(version.attributes):
+            document = tags.document(wanted.tags) or None
             steps.append(
-                partial(objects.set_attribute, bucket.id, *place, tags.ATTRIBUTE, document)
+                partial(objects.set_attribute, bucket.id, key, version_id, tags.ATTRIBUTE, document)
             )
-        if legal_hold and not lock.legal_hold:
-            steps.append(partial(objects.set_legal_hold, bucket, *place, True))
+        if wanted.lock.legal_hold and not lock.legal_hold:
+            steps.append(
+                partial(objects.set_legal_hold, bucket, key, version_id, wanted.lock.legal_hold)
+            )
+        retention = wanted.lock.retention
         held_until_ms = lock.retention.until_ms if lock.retention else 0
-        if retention and retention.until_ms > max(
-            held_until_ms, self._target.storage.clock.now_ms()
-        ):
-            steps.append(partial(objects.set_retention, bucket, *place, retention))
+        now_ms = self._target.storage.clock.now_ms()
+        if retention and retention.until_ms > max(held_until_ms, now_ms):
+            steps.append(partial(objects.set_retention, bucket, key, version_id, retention))
         for step in steps:
             await self._locally(step)
         return bool(steps)
+
+
+def if_still_current(version: ObjectVersion | None) -> WriteCondition:
+    """Return the condition that this version is current or, without one, that no object exists."""
+    if version is None:
+        return WriteCondition(if_none_match=ANY)
+    return WriteCondition(if_version=version)
+
+
+def _is_listed_as(version: ObjectVersion, listed: Entry) -> bool:
+    """Return whether a version has the size, the ETag and the time of a listed entry."""
+    shown = Entry(listed.key, listed.size, listed.etag, listed.mtime_ms)
+    return _entry_of(listed.key, version) == shown
 
 
 def _check_key(key: str) -> None:

@@ -7,7 +7,8 @@ a missing old version means that those after it are copied again, above it.
 from __future__ import annotations
 
 import re
-from collections.abc import Container
+from collections import deque
+from collections.abc import Container, Iterable
 from typing import Final, NamedTuple
 
 from garage_lite.core.limits import PART_NUMBER_MAX
@@ -18,9 +19,16 @@ VERSIONS_PER_KEY_MAX: Final = 10_000
 _ETAG: Final = re.compile(r"([0-9a-f]{32})(?:-([1-9][0-9]{0,4}))?", re.IGNORECASE)
 
 
+class Pair(NamedTuple):
+    """A version of the source, and its copy here."""
+
+    wanted: Entry
+    here: Entry
+
+
 class Plan(NamedTuple):
-    present: list[tuple[Entry, Entry]]
-    """The source's versions that are already in place, each with its counterpart here."""
+    present: list[Pair]
+    """The source's versions that are already in place."""
     missing: list[Entry]
     """The source's versions to copy, oldest first."""
     misplaced: list[Entry]
@@ -47,10 +55,12 @@ def is_copy_of(wanted: Entry, found: Entry) -> bool:
     A time may have been rounded down to seconds, because a HEAD response has no finer ones.
     """
     earlier, later = sorted((wanted.mtime_ms, found.mtime_ms))
-    if earlier not in (later, later - later % 1000) or wanted.is_marker != found.is_marker:
+    has_same_time = earlier in (later, later - later % 1000)
+    if not has_same_time or wanted.is_marker != found.is_marker:
         return False
     if has_same_content(wanted, found):
         return True
+    # A copy gets a new ETag if the source's can't be stored, so only the size is left to compare.
     return wanted.size == found.size and parse_etag(wanted.etag) is None
 
 
@@ -59,28 +69,40 @@ def plan_for(wanted: History, found: History, lost: Container[Entry] = ()) -> Pl
 
     The versions here that are in `lost` can't be read, so they are replaced.
     """
-    oldest_first = list(reversed(wanted))
-    present: list[tuple[Entry, Entry]] = []
-    others: list[Entry] = []
+
+    def is_readable_copy(entry: Entry, here: Entry) -> bool:
+        return is_copy_of(entry, here) and here not in lost
+
+    # Go through both histories from their oldest versions, and pair those that are in order.
+    missing = deque(reversed(wanted))
+    present: list[Pair] = []
+    unpaired: list[Entry] = []
     for here in reversed(found):
-        is_next = len(present) < len(wanted) and is_copy_of(oldest_first[len(present)], here)
-        if is_next and here not in lost:
-            present.append((oldest_first[len(present)], here))
+        if missing and is_readable_copy(missing[0], here):
+            present.append(Pair(missing.popleft(), here))
         else:
-            others.append(here)
-    if len(present) == len(wanted) and present[-1][1] is not found[0]:
-        newest, here = present.pop()
-        if is_copy_of(newest, found[0]) and found[0] not in lost:
-            present.append((newest, found[0]))
+            unpaired.append(here)
+
+    # Even if all versions are here, the source's newest one must also be the current one.
+    if not missing:
+        newest = present.pop()
+        current = found[0]
+        if is_readable_copy(newest.wanted, current):
+            present.append(Pair(newest.wanted, current))
         else:  # The source has permanently deleted a newer version, or this side has added one.
-            others.append(here)
-    missing = oldest_first[len(present) :]
+            missing.append(newest.wanted)
+            unpaired.append(newest.here)
+    return Plan(present, list(missing), misplaced=_copies_among(unpaired, missing))
+
+
+def _copies_among(candidates: list[Entry], originals: Iterable[Entry]) -> list[Entry]:
+    """Return the candidates that are a copy of one of the originals."""
+    # A copy has the same second as its original, so long histories need not compare every pair.
     by_second: dict[int, list[Entry]] = {}
-    for entry in missing:
+    for entry in originals:
         by_second.setdefault(entry.mtime_ms // 1000, []).append(entry)
-    misplaced = [
+    return [
         here
-        for here in others
+        for here in candidates
         if any(is_copy_of(entry, here) for entry in by_second.get(here.mtime_ms // 1000, ()))
     ]
-    return Plan(present, missing, misplaced)

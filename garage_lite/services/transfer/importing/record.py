@@ -35,9 +35,16 @@ class ImportOptions:
     recheck: bool = False
     """Compare the tags and locks of unchanged objects, which listings do not show."""
     keep_both: bool = False
+    """Give a file a number if a different one has its name."""
     check: bool = False
+    """Write nothing, and report the files that differ or are missing."""
     separate: bool = False
     """Copy set-aside files into a private bucket, even if their own still exists."""
+
+    @property
+    def goes_by_content(self) -> bool:
+        """Whether a file counts as present by its content, whatever its date or added number."""
+        return self.check or self.keep_both
 
 
 @dataclass(frozen=True, slots=True)

@@ -47,7 +47,7 @@ from garage_lite.services.transfer.engine.interfaces import (
 )
 from garage_lite.services.transfer.engine.run import RunOptions, count_source
 from garage_lite.services.transfer.importing.destination import LocalDestination
-from garage_lite.services.transfer.importing.folder_job import (
+from garage_lite.services.transfer.importing.file_destination import (
     NUMBERED,
     NUMBERED_ID,
     FileDestination,
@@ -126,13 +126,16 @@ class SetAsideImport(ImportSteps):
     async def _import_once(self, bucket: BucketRecord) -> None:
         if self._report.counts(bucket.name).total == 0:
             return  # No private bucket is created for an empty one.
-        source, catalog = await self._source(bucket), self._context.access.catalog
+        source = await self._source(bucket)
+        catalog = self._context.access.catalog
         await catalog.fetch_latest()
         try:
             own = await catalog.confirmed_bucket(source.bucket.id)
         except NoSuchBucket:
             own = None
-        bucket_id, folder, private = source.bucket.id, "", self._private_name()
+        bucket_id = source.bucket.id
+        folder = ""
+        private = self._private_name()
         place = f"{private}/{bucket.name}"
         if note := self._why_private(source.bucket.settings, own, place):
             bucket_id = await self._private_bucket(private)
@@ -222,7 +225,9 @@ class _Copies(FileDestination):
     async def store(
         self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
-        entry, version = wanted[0], await self.source.version(wanted[0])
+        """Upload a file unless its content is here, with a number if its name is taken."""
+        entry = wanted[0]
+        version = await self.source.version(entry)
         require_decryptable(version)
         placed = entry._replace(key=self.folder + entry.key)
         require_readable(placed)
@@ -246,8 +251,12 @@ class _Copies(FileDestination):
     async def _put(
         self, key: str, version: ObjectVersion, open_body: Opener, source_id: str
     ) -> None:
-        """The copy keeps the ETag, by which a later run recognizes it without reading it."""
-        bucket, now_ms = await self._bucket(), self._target.storage.clock.now_ms()
+        """Upload a file if its name is still free.
+
+        The copy keeps the ETag, by which a later run recognizes it without reading it.
+        """
+        bucket = await self._bucket()
+        now_ms = self._target.storage.clock.now_ms()
         attributes = tags.initial_attributes(tags.from_attributes(version.attributes))
         is_hidden_from_website = version.attributes.get(ACL_ATTRIBUTE) == PRIVATE
         attributes = with_acl(attributes, bucket, PRIVATE if is_hidden_from_website else None)
@@ -257,7 +266,7 @@ class _Copies(FileDestination):
                 key.encode(),
                 body,
                 with_file_date(version.headers, version.mtime_ms),
-                guard=WriteCondition(ANY),
+                guard=WriteCondition(if_none_match=ANY),
                 attributes=attributes.set(IMPORTED, source_id, 0),
                 sse_s3=version.meta.encryption is not None,
                 origin=ImportOrigin(now_ms, (version.etag, version.parts)),
@@ -272,7 +281,10 @@ class _Copies(FileDestination):
         return False
 
     async def _is_same_file(self, entry: Entry, open_body: Opener, here: ObjectVersion) -> bool:
-        """Only the ETags of multipart uploads can differ for the same content."""
+        """Return whether a version here has the entry's content, and can be read.
+
+        The bytes are compared only after a multipart upload, whose ETag depends on its parts.
+        """
         if here.size != entry.size or here.meta.needs_customer_key:
             return False
         if here.etag_text == entry.etag:
@@ -300,13 +312,19 @@ class _OwnBucket(LocalDestination):
         self._copies = copies
 
     def is_up_to_date(self, wanted: History, found: History) -> bool:
-        """Most files are in both listings with the same date and ETag, and need no request."""
+        """Return whether both listings show the same file. Most do, and need no request."""
         return wanted[0] == found[0]
 
     async def store(
         self, source: TransferSource, wanted: History, found: History, transfer: KeyTransfer
     ) -> int | None:
-        entry, version = wanted[0], await self._copies.source.version(wanted[0])
+        """Pass a file on to the copies, unless the cluster knows this version of it.
+
+        A file that goes to the private bucket is also left out if its content is in this one. A
+        file that goes back into this bucket is left out if the cluster has deleted its name later.
+        """
+        entry = wanted[0]
+        version = await self._copies.source.version(entry)
         prefix = object_prefix(self._bucket_id, entry.key.encode())
         named = [object_row(prefix, version.timestamp)]
         rows = await self._locally(partial(self._tables.versions, prefix, named))
@@ -314,7 +332,8 @@ class _OwnBucket(LocalDestination):
             if known.timestamp == version.timestamp and not known.aborted:
                 return None  # Whatever has become of it since was decided in the cluster.
         newest = newest_live_version(rows)
-        if self._copies.folder:
+        goes_to_private_bucket = bool(self._copies.folder)
+        if goes_to_private_bucket:
             if newest is not None and await self._has_copy(newest, version):
                 return None
         elif newest is not None and _is_later_deletion(newest, version):
@@ -331,7 +350,10 @@ class _OwnBucket(LocalDestination):
 
 
 def _is_later_deletion(newest: ObjectVersion, version: ObjectVersion) -> bool:
-    """Both orders must agree. A conditional write has the clock value of its predecessor, and a
-    renamed or imported file has an old date."""
+    """Return whether the cluster deleted a name after the set-aside version was written.
+
+    The timestamps and the dates must both say so. A conditional write has the clock value of its
+    predecessor, and a renamed or imported file has an old date.
+    """
     is_later = newest.timestamp > version.timestamp and newest.mtime_ms >= version.mtime_ms
     return is_later and not newest.has_data
