@@ -5,9 +5,10 @@ import os
 
 import pytest
 
+from garage_lite.appliance import disk_checks, disk_room
 from garage_lite.appliance.data_locations import DATA, METADATA
 from garage_lite.appliance.disk_checks import check_plan
-from garage_lite.appliance.disk_plan import describe_disk
+from garage_lite.appliance.disk_plan import describe_disk, no_room
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.mounts import mount_point
 from garage_lite.core.errors import DataDirError
@@ -34,6 +35,8 @@ class MountedFiles(SystemFiles):
 class Machine(Host):
     """It has a disk for each of several mount points. /usb1 to /usb3 are on one drive."""
 
+    working_directory = "/"
+
     def __init__(self, root):
         super().__init__()
         self.files = files = MountedFiles(root)
@@ -47,7 +50,7 @@ class Machine(Host):
             files.mount(f"/usb{number}", f"8:{number}", "ext4", f"/dev/sda{number}")
 
     def resolve(self, path):
-        return os.path.normpath(path)
+        return os.path.normpath(os.path.join(self.working_directory, path))
 
     def may_write(self, directory):
         return self.files.exists(directory)
@@ -243,3 +246,35 @@ def test_files_do_not_join_their_backup_on_one_drive(host, old, new, has_backup,
     host.files.write(f"/c/meta/{FILE_NAME}", json.dumps({"/usb1/backup": "/usb1"}))
     host.files.write(f"/usb1/backup/{ROOT if has_backup else 'other'}", "")
     assert refusal(host, text, data=f"{old}/data", target=f"{new}/data") == code
+
+
+def test_a_managed_disk_is_a_whole_disk_even_while_it_is_unplugged(host):
+    text = host.install("/a/meta", "/srv/disk-0123abcd/node/data")
+    plan = describe_disk(host, text, CONFIG, "/srv")
+    assert (plan.disk, plan.is_whole_disk) == ("/srv/disk-0123abcd", True)
+
+
+@pytest.mark.parametrize(("is_missing", "code"), [(False, None), (True, "replace.no_room")])
+def test_the_room_for_a_removal_is_left_to_the_node_unless_the_disk_is_lost(
+    host, monkeypatch, is_missing, code
+):
+    def check_room(*_, **__):
+        raise no_room("/b/data", needed=2, free=1)
+
+    monkeypatch.setattr(disk_room, "check_room", check_room)
+    text = host.install("/c/meta", "/a/data", "/b/data")
+    assert refusal(host, text, is_missing=is_missing) == code
+
+
+def test_a_directory_that_the_node_uses_already_is_not_examined_again(host, monkeypatch):
+    monkeypatch.setattr(disk_checks, "write_and_read", lambda *_: pytest.fail("a test write"))
+    text = host.install("/c/meta", "/srv/data", "/b/data")
+    assert refusal(host, text, data="/srv/data", target="/b/data") is None
+
+
+def test_the_working_directory_plays_no_part(host):
+    text = host.install("/c/meta", "/a/data", "/b/data")
+    host.working_directory = "/a"
+    assert describe_disk(host, text, CONFIG, "/a").is_whole_disk
+    host.working_directory = "/ram"
+    assert refusal(host, text) is None
