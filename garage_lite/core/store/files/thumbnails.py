@@ -22,21 +22,25 @@ class Thumbnails(Reading, Writing):
         Raises the errors of `stat`, and NoSuchKey if the version has another thumbnail or none.
         """
         version = (await self.stat(key, version_id)).version
-        found = thumbnail_of(version.attributes)
-        if found is None or found.data.hex() != id_:
+        thumbnail = thumbnail_of(version.attributes)
+        if thumbnail is None or thumbnail.data.hex() != id_:
             raise NoSuchKey(NO_THUMBNAIL)
         return await read_thumbnail(self.store.objects.storage, self.bucket.id, key, version)
 
     async def with_content(self, key: bytes, content: str) -> File:
-        """Like `stat`. Raises PreconditionFailed unless `content` is the version's id in hex."""
-        if (file := await self.stat(key)).version.id.hex() != content:
+        """Return a file as `stat` does, if `content` is the id of its current version in hex.
+
+        Raises PreconditionFailed if the file has been replaced.
+        """
+        file = await self.stat(key)
+        if file.version.id.hex() != content:
             raise PreconditionFailed(CONTENT_CHANGED)
         return file
 
     async def keep_thumbnail(self, file: File, image: bytes) -> Thumbnail:
         """Store a JPEG that the node has made of a file. This needs no right to write."""
-        storage = self.store.objects.storage
-        return await store_thumbnail(storage, self.bucket, *file, image, *jpeg_size(image))
+        width, height = jpeg_size(image)
+        return await self._store_thumbnail(file, image, width, height)
 
     async def set_thumbnail(
         self, key: bytes, content: str, image: bytes, width: int, height: int
@@ -46,5 +50,12 @@ class Thumbnails(Reading, Writing):
         `content` names what the image shows. Raises as `with_content` and `store_thumbnail` do.
         """
         await self.require_write(key)
-        file, storage = await self.with_content(key, content), self.store.objects.storage
-        return await store_thumbnail(storage, self.bucket, *file, image, width, height)
+        file = await self.with_content(key, content)
+        return await self._store_thumbnail(file, image, width, height)
+
+    async def _store_thumbnail(
+        self, file: File, image: bytes, width: int, height: int
+    ) -> Thumbnail:
+        return await store_thumbnail(
+            self.store.objects.storage, self.bucket, file.key, file.version, image, width, height
+        )

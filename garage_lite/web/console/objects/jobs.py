@@ -171,7 +171,7 @@ async def _with_free_names(items: Sequence[Item], target: Files) -> Selection:
     async for item in yielding(items, 20):
         name, number = item.target.removesuffix(b"/"), 1
         stem, extension = (name, b"") if item.is_folder else splitext(name)
-        while (await target.namesake(name))[1] or await target.shows_folder(name + b"/"):
+        while (await target.namesake(name)).version or await target.shows_folder(name + b"/"):
             while name in used:
                 number += 1
                 name = b"%s (%d)%s" % (stem, number, extension)

@@ -113,7 +113,7 @@ async def _target(files: Files, names: FolderNames, at: Found, name: str) -> dic
     key, version = await files.namesake((at.folder + name).encode())
     may_list, top = files.rights.may_list(at.existing.encode()), (at.new or name).partition("/")[0]
     if version is None and may_list and top:
-        as_file = at.new and (await files.namesake((at.existing + top).encode()))[1]
+        as_file = at.new and (await files.namesake((at.existing + top).encode())).version
         if as_file or (not at.new and await names.has(at.existing, top)):
             raise InvalidArgument(
                 coded("folder.file", "A file and a folder can't both be named “{name}”.", name=top)
