@@ -10,7 +10,8 @@ from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.lsm import merge
 from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.model.rowkeys import Table, after_prefix, catalog_row, in_bucket
-from garage_lite.core.store.files.indexed import indexed_stretch
+from garage_lite.core.store.files.index_messages import EntriesQuery
+from garage_lite.core.store.files.indexed import indexed_listing
 from garage_lite.core.store.files.search import View
 from garage_lite.core.table.listing.summary import SummaryRequest
 from garage_lite.core.table.prefix_skip import Delimiter
@@ -92,7 +93,7 @@ async def test_the_file_index_is_built_and_read_without_holding_the_loop(flushed
     assert await indexes.build_step(bucket)
     await flushed.metadata.flush()
     before = disk.seeks
-    found = await indexed_stretch(flushed.listing, bucket, [b""], view, b"", False)
+    found = await indexed_listing(flushed.listing, bucket, EntriesQuery([b""], view), build=False)
     assert {each.key for each in found.entries} == {FOLDERS[0], *KEYS}
     assert disk.seeks >= before + len(KEYS) and disk.stalls == 0
 

@@ -1,4 +1,11 @@
-"""Lists the versions of a file and the deleted files of a folder, and restores and removes them."""
+"""Lists the versions of a file and the deleted files of a folder, and restores and removes them.
+
+Only `remove_version` destroys content. It removes the one version that a person has chosen, if the
+principal has the right to remove versions and Object Lock does not protect it.
+
+A restore either adds a copy of an old version above the current one, or removes delete markers.
+Both need the rights to copy that version onto its own key, because that has the same effect.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +18,8 @@ from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.model.ordering import Search
-from garage_lite.core.store.files.bin import BinSelection, BinStretch, BinView, read_bin
+from garage_lite.core.store.files.bin import BinSelection, BinView, PartialBin, read_bin
+from garage_lite.core.store.files.index_messages import BinQuery
 from garage_lite.core.store.files.indexed import indexed_bin
 from garage_lite.core.store.files.transfer import Transfers
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
@@ -38,8 +46,10 @@ class History(Transfers):
         """Return the next versions and delete markers of a key, newest first."""
         self.rights.require_list(key, LIST_VERSIONS)
         page = await page_after(self.store.listing, self.bucket.id, start, key, PAGE_VERSIONS)
+        # The listing also has the longer keys that begin with this one.
         page.entries = [entry for entry in page.entries if entry.key == key]
-        page.next = page.next if page.next and page.next.key == key else None
+        if page.next is not None and page.next.key != key:
+            page.next = None
         return page
 
     async def deleted(
@@ -50,48 +60,54 @@ class History(Transfers):
         The list can be empty although there is more to search.
         """
         scope = self.rights.listable(prefix, LIST_VERSIONS)
-        found: list[DeletedObject] = []
+        matches: list[DeletedObject] = []
         for _ in range(PAGES_MAX):
             page = await deleted_page(self.store.listing, self.bucket.id, scope, start)
-            found += [each for each in page.found if search.is_in(each.version.key)]
-            if page.next is None or len(found) >= DELETED_WANTED:
+            matches += [each for each in page.found if search.is_in(each.version.key)]
+            if page.next is None or len(matches) >= DELETED_WANTED:
                 break
             start = page.next
-        return found, page.next
+        return matches, page.next
 
-    async def bin(self, view: BinView, after_rank: bytes, start: DeletedPosition) -> BinStretch:
-        """Return the first rows of the next stretch of a folder's bin."""
-        store, scope = self.store, self.rights.listable(view.folder, LIST_VERSIONS)
+    async def bin(self, view: BinView, after_rank: bytes, start: DeletedPosition) -> PartialBin:
+        """Return the first rows of a folder's bin among the next range of keys.
+
+        The file index knows no rights, so it is asked only if the principal may list whole folders.
+        """
+        store = self.store
+        scope = self.rights.listable(view.folder, LIST_VERSIONS)
         prefixes = self.rights.wholly_listable(scope, LIST_VERSIONS)
-        if prefixes and start.deletion is None:
-            last = start.marker.key
-            found = await indexed_bin(
-                store.listing, self.bucket.id, prefixes, view, after_rank, last
-            )
-            if found and all(scope.shows(each.row.path) for each in (*found.rows, *found.parts)):
-                return found
+        # Only a scan can continue in the middle of a key's versions.
+        is_between_keys = start.deletion is None
+        if prefixes and is_between_keys:
+            query = BinQuery(prefixes, view, after_rank, after_key=start.marker.key)
+            indexed = await indexed_bin(store.listing, self.bucket.id, query)
+            if indexed is not None and indexed.is_within(scope):
+                return indexed
         return await read_bin(
             store.listing, store.clock, self.bucket.id, scope, view, after_rank, start
         )
 
     async def restore(self, key: bytes, version_id: str) -> None:
         """Add a copy of a version as the current one."""
-        source = await self._restorable(key, version_id)
+        source = await self._authorize_restore(key, version_id)
         await copy_to_current(self.store.objects, self.store.copies, self.bucket, key, source)
-        self._note_restored(key)
+        self._report_restored(key)
 
     async def restore_deleted(self, key: bytes, version_id: str) -> bool:
         """Bring a deleted file back, whose last version is the given one.
 
         Return False, and change nothing, if the key has been written again.
         """
-        store, source = self.store, await self._restorable(key, version_id)
+        store = self.store
+        source = await self._authorize_restore(key, version_id)
         if await undelete(store.listing, store.objects, self.bucket, key):
-            self._note_restored(key)
+            self._report_restored(key)
             return True
         current = await self._stored(key)
         if current is None:
             raise NoSuchVersion  # It has expired in the meantime.
+        # If the version is current, an earlier request has restored it.
         return current.timestamp == source.timestamp
 
     async def selected_deleted(
@@ -109,44 +125,55 @@ class History(Transfers):
         Only delete markers are removed, so this needs no quota and replaces no newer file. Return
         the error of each file that stays deleted, which can be AccessDenied.
         """
-        store = self.store
         errors: dict[bytes, CallerError] = {}
-        wanted: list[DeleteKey] = []
+        removals: list[DeleteKey] = []
 
         async def prepare(deleted: DeletedObject) -> None:
-            key = deleted.version.key
             try:
-                await self._restorable(key, deleted.version.version_id)
-                if not deleted.markers:
-                    await undelete(store.listing, store.objects, self.bucket, key)
+                removals.extend(await self._prepare_restore(deleted))
             except CallerError as error:
-                errors[key] = error
-            else:
-                wanted.extend(marker_removal(key, marker) for marker in deleted.markers)
+                errors[deleted.version.key] = error
 
-        for at in range(0, len(found), _LOOKUPS_MAX):
-            await asyncio.gather(*map(prepare, found[at : at + _LOOKUPS_MAX]))
-        results = await store.objects.delete_many(self.bucket, wanted)
-        for each, result in zip(wanted, results, strict=True):
+        for start in range(0, len(found), _LOOKUPS_MAX):
+            await asyncio.gather(*map(prepare, found[start : start + _LOOKUPS_MAX]))
+        results = await self.store.objects.delete_many(self.bucket, removals)
+        for removal, result in zip(removals, results, strict=True):
             if isinstance(result, CallerError):
-                errors[each.key] = result
+                errors[removal.key] = result
         for deleted in found:
             if deleted.version.key not in errors:
-                self._note_restored(deleted.version.key)
+                self._report_restored(deleted.version.key)
         return errors
 
-    def _note_restored(self, key: bytes) -> None:
+    async def _prepare_restore(self, deleted: DeletedObject) -> list[DeleteKey]:
+        """Authorize the restore of a file, and return the removals of its delete markers.
+
+        If the page did not show all of its markers, the file is restored at once instead.
+        """
+        key = deleted.version.key
+        await self._authorize_restore(key, deleted.version.version_id)
+        if deleted.markers:
+            return [marker_removal(key, marker) for marker in deleted.markers]
+        await undelete(self.store.listing, self.store.objects, self.bucket, key)
+        return []
+
+    def _report_restored(self, key: bytes) -> None:
+        """Tell the alerts about mass changes that a file is back."""
         self.store.objects.storage.mass_changes.note_restored(self.bucket.id.hex(), key)
 
-    async def _restorable(self, key: bytes, version_id: str) -> ObjectVersion:
-        """Return a version that the principal may copy onto its own key."""
+    async def _authorize_restore(self, key: bytes, version_id: str) -> ObjectVersion:
+        """Return a version. Raises AccessDenied unless it may be copied onto its own key.
+
+        The first check keeps a stranger from learning whether the version exists. The second also
+        applies the rules that depend on its tags, ACL and encryption.
+        """
         await self.authorize_copy(key, None, self, key, version_id=version_id)
         version = await self.store.objects.head(self.bucket.id, key, version_id)
         await self.authorize_copy(key, version, self, key, version_id=version_id, keeps_acl=True)
         return version
 
     async def remove_version(self, key: bytes, version_id: str, mtime_ms: object) -> None:
-        """Delete a version permanently. A lock is never bypassed.
+        """Remove a version or delete marker permanently. A lock is never bypassed.
 
         Every write without versioning gets the id "null", so that version must still have the date
         that the user saw. Raises NoSuchVersion if it has another.
@@ -154,9 +181,10 @@ class History(Transfers):
         await self.authorize(self.rights.facts("DeleteObject", key, version_id))
         objects = self.store.objects
         if version_id == NULL_VERSION_ID:
-            with suppress(NoSuchKey):
-                if (await objects.head(self.bucket.id, key, version_id)).mtime_ms != mtime_ms:
+            with suppress(NoSuchKey):  # A delete marker has no content to lose.
+                version = await objects.head(self.bucket.id, key, version_id)
+                if version.mtime_ms != mtime_ms:
                     raise NoSuchVersion
         removed = await objects.delete(self.bucket, key, version_id)
         if removed.delete_marker:
-            self._note_restored(key)
+            self._report_restored(key)

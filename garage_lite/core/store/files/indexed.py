@@ -1,6 +1,6 @@
-"""Sorted folders, searches, the bin and folder sizes from the replicas' file indexes.
+"""Asks the replicas' file indexes for sorted folders, searches, the bin and folder sizes.
 
-Each function returns None if the indexes can't tell, and its caller then scans the object rows.
+Each query returns None if the indexes can't tell, and its caller then scans the object rows.
 That scan also repairs a replica that is behind. `prefixes` are those of `Rights.wholly_listable`.
 """
 
@@ -8,100 +8,148 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
+from garage_lite.core.cluster.table.index_queries import Answers
 from garage_lite.core.ids import BucketId
-from garage_lite.core.model.objects import Thumbnail
-from garage_lite.core.store.files.bin import BinStretch, BinView, RankedRow
-from garage_lite.core.store.files.index_answers import BIN, ENTRIES, USAGE
-from garage_lite.core.store.files.search import Ranked, Stretch, View, ranked_entry
-from garage_lite.core.store.listing.pages import VersionListMarker
+from garage_lite.core.store.files.bin import PartialBin
+from garage_lite.core.store.files.index_messages import (
+    BinQuery,
+    EntriesAnswer,
+    EntriesQuery,
+    Query,
+    UsageQuery,
+    unpack_bin,
+    unpack_usage,
+)
+from garage_lite.core.store.files.search import PartialListing, Ranked, SortKey, View, ranked_entry
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.versions.deleted import DeletedPosition
-from garage_lite.core.store.versions.deletions import Deletion, Row
 from garage_lite.core.table.file_index import Usage
 
 DISPUTED_MAX: Final = 100
 """If the replicas differ in more entries, a scan is cheaper than a read of each."""
 
 
-async def indexed_stretch(
-    listing: Listing, bucket: BucketId, prefixes: list[bytes], view: View, at: bytes, build: bool
-) -> Stretch | None:
-    """Return the stretch of a sorted or searched folder that begins at the position `at`."""
-    query = [ENTRIES, prefixes, at, view.folder, *view.order, view.search.query, *view.after]
-    query += [view.limit, view.hides_system]
-    if listing.index is None or not (
-        answers := await listing.index.ask(bucket, query, build=build)
-    ):
-        return None
-    lists = [[_ranked(*entry) for entry in each[0]] for each in answers.each]
-    left_out = [found - len(entries) for entries, found, *_ in answers.each]
-    if any(more and not entries for entries, more in zip(lists, left_out, strict=True)):
-        return None
-    # Beyond the last entry of a list that is cut off, that replica may have further ones.
-    ends = [entries[-1][:2] for entries, more in zip(lists, left_out, strict=True) if more]
-    end = min(ends, default=(b"\xff", b""))
-    votes = Counter(entry for entries in lists for entry in entries if entry[:2] <= end)
-    entries = [entry for entry, count in votes.items() if count == len(lists)]
-    disputed = {entry.key for entry, count in votes.items() if count < len(lists)}
-    if len(disputed) > DISPUTED_MAX:
-        return None
-    read = await asyncio.gather(*(_current(listing, bucket, view, key) for key in sorted(disputed)))
-    entries += [entry for entry in read if entry and view.after < entry[:2] <= end]
-    if ends and not entries:
-        return None
-    beyond = max(
-        more + sum(entry[:2] > end for entry in own)
-        for own, more in zip(lists, left_out, strict=True)
-    )
-    limit = len(entries) if ends else max(len(entries), answers.each[0][2])
-    following = min((each[3] for each in answers.each if each[3] is not None), default=None)
-    found, has_hidden = len(entries) + beyond, any(any(each[4:5]) for each in answers.each)
-    return Stretch(sorted(entries), found, answers.read, following, limit, has_hidden=has_hidden)
+class ComparedAnswers:
+    """Compares the entries of several replicas, which differ while one is behind. Pure."""
+
+    def __init__(self, answers: Sequence[EntriesAnswer]) -> None:
+        """An answer that has left entries out must have at least one."""
+        self._answers = answers
+        ends = [answer.entries[-1].sort_key for answer in answers if answer.left_out]
+        self._end: SortKey | None = min(ends, default=None)
+        """The last entry that can be compared. A replica may have left out any later one."""
+        votes: Counter[Ranked] = Counter()
+        for answer in answers:
+            votes.update(filter(self._is_comparable, answer.entries))
+        self._agreed: list[Ranked] = []
+        self.disputed: set[bytes] = set()
+        """The keys that some replica lacks, or has in another version."""
+        for entry, count in votes.items():
+            if count == len(answers):
+                self._agreed.append(entry)
+            elif count < len(answers):
+                self.disputed.add(entry.key)
+
+    def _is_comparable(self, entry: Ranked) -> bool:
+        return self._end is None or entry.sort_key <= self._end
+
+    def merged(self, current: Sequence[Ranked], after: SortKey, read: int) -> PartialListing | None:
+        """Return the agreed entries together with the `current` state of the disputed ones.
+
+        Return None if further entries follow but none is left to continue after.
+        """
+        answers = self._answers
+        # Its current size or date may put a file before or after the compared entries.
+        following = [entry for entry in current if entry.sort_key > after]
+        entries = self._agreed + list(filter(self._is_comparable, following))
+
+        if self._end is None:
+            limit = max(len(entries), answers[0].limit)
+        elif entries:
+            limit = len(entries)  # A caller that kept more would skip those that were left out.
+        else:
+            return None
+        positions = [answer.next for answer in answers if answer.next is not None]
+        return PartialListing(
+            entries=sorted(entries),
+            found=len(entries) + max(map(self._count_after_end, answers)),
+            read=read,
+            next=min(positions, default=None),
+            limit=limit,
+            has_hidden=any(answer.has_hidden for answer in answers),
+        )
+
+    def _count_after_end(self, answer: EntriesAnswer) -> int:
+        later = [entry for entry in answer.entries if not self._is_comparable(entry)]
+        return len(later) + answer.left_out
 
 
-def _ranked(rank: bytes, key: bytes, size: int, date_ms: int, content: bytes, image: Any) -> Ranked:
-    return Ranked(rank, key, size, date_ms, content, image and Thumbnail._make(image))
+async def indexed_listing(
+    listing: Listing, bucket: BucketId, query: EntriesQuery, *, build: bool
+) -> PartialListing | None:
+    """Return the first entries of a sorted or searched folder.
+
+    Entries on which the replicas differ are read from a quorum's object rows.
+    """
+    responses = await _ask(listing, bucket, query, build=build)
+    if responses is None:
+        return None
+    answers = list(map(EntriesAnswer.unpack, responses.each))
+    if any(answer.left_out and not answer.entries for answer in answers):
+        return None  # Nothing says where that replica's entries begin.
+    compared = ComparedAnswers(answers)
+    if len(compared.disputed) > DISPUTED_MAX:
+        return None
+    lookups = [_current(listing, bucket, query.view, key) for key in sorted(compared.disputed)]
+    current = [entry for entry in await asyncio.gather(*lookups) if entry is not None]
+    return compared.merged(current, query.view.after, responses.read)
 
 
 async def _current(listing: Listing, bucket: BucketId, view: View, key: bytes) -> Ranked | None:
-    """Return a file or folder as a quorum's object rows have it."""
+    """Return a file or folder as a quorum's object rows have it, or None if it does not exist."""
     page = await listing.objects(bucket, prefix=key, limit=1, file_dates=True)
-    if not page.entries or not (key.endswith(b"/") or page.entries[0].key == key):
+    if not page.entries:
         return None
-    return ranked_entry(view, key[len(view.folder) :], page.entries[0])
+    first = page.entries[0]
+    # Any key below a folder proves the folder. A longer name does not prove a file.
+    exists = key.endswith(b"/") or first.key == key
+    if not exists:
+        return None
+    return ranked_entry(view, key[len(view.folder) :], first)
 
 
-async def indexed_bin(
-    listing: Listing,
-    bucket: BucketId,
-    prefixes: list[bytes],
-    view: BinView,
-    after_rank: bytes,
-    last: bytes,
-) -> BinStretch | None:
-    """Return the stretch of the bin that follows the key `last`, if a quorum agrees on it."""
-    within = view.within and view.within.text
-    query = [BIN, prefixes, last, view.folder, view.search.query, within, after_rank]
-    query.append(view.hides_system)
-    answers = listing.index and await listing.index.ask(bucket, query, build=True)
-    if not answers or len(answers.each) > 1:
+async def indexed_bin(listing: Listing, bucket: BucketId, query: BinQuery) -> PartialBin | None:
+    """Return the first rows of a folder's bin, if a quorum agrees on them."""
+    responses = await _ask(listing, bucket, query, build=True)
+    if responses is None or not _has_agreement(responses):
         return None
-    rows, found, parts, unfinished, key = answers.each[0]
-    rows, parts = (
-        [RankedRow(rank, name, Row(Deletion.parse(text), *row)) for rank, name, text, *row in some]
-        for some in (rows, parts)
-    )
-    following = None if key is None else DeletedPosition(VersionListMarker(key, None))
-    return BinStretch(rows, found, parts, unfinished, answers.read, following)
+    return unpack_bin(responses.each[0], responses.read)
+
+
+class IndexedUsage(NamedTuple):
+    usage: Usage
+    is_exact: bool
+    """Whether a quorum agrees. If not, `usage` is that of the replica with the most objects."""
 
 
 async def indexed_usage(
     listing: Listing, bucket: BucketId, prefixes: list[bytes], *, build: bool
-) -> tuple[Usage, bool] | None:
-    """Return what the keys below the prefixes hold, and whether a quorum agrees on that."""
-    answers = listing.index and await listing.index.ask(bucket, [USAGE, prefixes], build=build)
-    if not answers:
+) -> IndexedUsage | None:
+    """Return what the keys below the prefixes hold."""
+    responses = await _ask(listing, bucket, UsageQuery(prefixes), build=build)
+    if responses is None:
         return None
-    return Usage(*max(answers.each)[: len(Usage._fields)]), len(answers.each) == 1
+    return IndexedUsage(unpack_usage(max(responses.each)), is_exact=_has_agreement(responses))
+
+
+async def _ask(listing: Listing, bucket: BucketId, query: Query, *, build: bool) -> Answers | None:
+    if listing.index is None:
+        return None
+    return await listing.index.ask(bucket, query.pack(), build=build)
+
+
+def _has_agreement(responses: Answers) -> bool:
+    """Return whether a quorum gave the same answer. Only that answer is passed on then."""
+    return len(responses.each) == 1

@@ -1,4 +1,12 @@
-"""Lists a folder, walks and counts all files below it, and searches."""
+"""Lists a folder, walks and counts all files below it, and searches.
+
+A principal sees the names in the folders that it may list. Above the folders of its grants, it sees
+only the subfolders that lead to them.
+
+A share link must also hide each file that it can't read (`Rights.hides_unreadable`). `list_folder`
+and `list_by_name` check every entry for that. `list_shown` and `walk` leave it to their caller, who
+has to `stat` each file. Sorting, searching and counting are refused to a link.
+"""
 
 from __future__ import annotations
 
@@ -7,28 +15,32 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import AccessDenied
+from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import LIST_KEYS_MAX
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.store.files.folder_names import FolderNames
-from garage_lite.core.store.files.indexed import indexed_stretch, indexed_usage
+from garage_lite.core.store.files.index_messages import EntriesQuery
+from garage_lite.core.store.files.indexed import indexed_listing, indexed_usage
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.files.search import (
+    BEFORE_ALL,
     READ_KEYS_MAX,
     READ_US_MAX,
+    PartialListing,
     Ranked,
-    Stretch,
     View,
     read_first,
-    read_stretch,
+    scan_folder,
     search_small,
     shown_page,
 )
+from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.pages import ListMarker, ListPage
 from garage_lite.core.table.file_index import Usage
 
-START: Final = ListMarker(b"", False)
+START: Final = ListMarker(b"", inclusive=False)
 PAGE_ENTRIES: Final = 200
 
 
@@ -50,9 +62,8 @@ class Listings(Scope):
     ) -> ListPage:
         """Return the next files and folders directly below a prefix, in key order.
 
-        `prefix` is a folder, optionally followed by the start of a name. Above the folders that an
-        account was given, only those that lead to them are listed. A page can be short or empty
-        although it has a `next`. Raises AccessDenied.
+        `prefix` is a folder, optionally followed by the start of a name. A page can be short or
+        empty although it has a `next`. Raises AccessDenied.
         """
         rights = self.rights
         if not rights.may_list(prefix):
@@ -81,13 +92,18 @@ class Listings(Scope):
         if not self.rights.may_list(folder):
             raise not_yours()
         order = Order()
-        rank = order.of_folder(after) if after.endswith(b"/") else order.of_file(after, 0, 0)
-        view = View(folder, order, Search(""), (rank, folder + after) if after else (b"", b""))
+        if not after:
+            last_shown = BEFORE_ALL
+        elif after.endswith(b"/"):
+            last_shown = (order.of_folder(after), folder + after)
+        else:
+            last_shown = (order.of_file(after, size=0, mtime_ms=0), folder + after)
+        view = View(folder, order, Search(""), after=last_shown)
         listing = self.store.listing
         return await read_first(listing, self.bucket.id, view, self._is_shown, limit, keys_max)
 
     async def _is_shown(self, key: bytes) -> bool:
-        """Whether an entry of a folder that may be listed is visible."""
+        """Return whether the principal sees a file or subfolder of a folder that it may list."""
         rights = self.rights
         if not rights.hides_unreadable:
             return True
@@ -95,49 +111,60 @@ class Listings(Scope):
             return rights.may_list(key) and rights.permits(rights.facts("GetObject", key))
         return await self._is_readable(key)
 
-    def folder_names(self) -> FolderNames:
-        """Return a search for typed names among the folders that the principal may see."""
-        rights = self.rights
-        if rights.hides_unreadable:
-            raise not_yours()
-        return FolderNames(self.store.listing, self.bucket, rights.may_list, rights.folders())
-
     async def _is_readable(self, key: bytes) -> bool:
+        """Return whether a file may be read. It is looked up only if a rule asks about it."""
         facts = self.rights.facts("GetObject", key)
-        if not (is_permitted := self.rights.permits(facts)) or not facts.needs_version:
-            return is_permitted
+        if not self.rights.permits(facts):
+            return False
+        if not facts.needs_version:
+            return True
         version = await self._stored(key)
         return version is not None and self.rights.permits(facts.load(version))
+
+    def _refuse_links(self) -> None:
+        """Raise AccessDenied for a share link, because the caller does not check each file."""
+        if self.rights.hides_unreadable:
+            raise not_yours()
+
+    def folder_names(self) -> FolderNames:
+        """Return a search for typed names among the folders that the principal may see."""
+        self._refuse_links()
+        rights = self.rights
+        return FolderNames(self.store.listing, self.bucket, rights.may_list, rights.folders())
 
     async def list_below(self, folder: bytes, after: bytes, limit: int) -> ListPage:
         """Return the next files of a folder and its subfolders. Raises AccessDenied."""
         self.rights.require_list(folder)
-        if self.rights.hides_unreadable:
-            raise not_yours()
+        self._refuse_links()
         bucket = self.bucket.id
         return await self.store.listing.objects(bucket, prefix=folder, after=after, limit=limit)
 
     async def list_shown(
         self, folder: bytes, start: ListMarker, limit: int = LIST_KEYS_MAX
     ) -> ListPage:
-        """Return the next files at any depth below a folder whose names may be listed, as a search
-        does. A page can be empty although it has a `next`. Raises AccessDenied."""
+        """Return the next files at any depth below a folder whose names may be listed.
+
+        A page can be empty although it has a `next`. Raises AccessDenied.
+        """
         scope = self.rights.listable(folder)
         return await shown_page(self.store.listing, self.bucket.id, scope, start, limit)
 
     async def shows_folder(self, folder: bytes) -> bool:
         """Return whether a folder has any key whose name may be listed."""
-        mark: ListMarker | None = START
+        marker: ListMarker | None = START
         with suppress(AccessDenied):
-            while mark is not None:
-                page = await self.list_shown(folder, mark, PAGE_ENTRIES)
+            while marker is not None:
+                page = await self.list_shown(folder, marker, PAGE_ENTRIES)
                 if page.entries:
                     return True
-                mark = page.next
+                marker = page.next
         return False
 
     def require_walk(self, folder: bytes) -> None:
-        """Raise AccessDenied unless the folder itself may be listed with its subfolders."""
+        """Raise AccessDenied unless a folder may be listed together with its subfolders.
+
+        A link only needs to list the folder itself, because it leaves out what it can't read.
+        """
         if not self.rights.hides_unreadable:
             self.rights.require_list(folder)
         elif not self.rights.may_list(folder):
@@ -145,72 +172,126 @@ class Listings(Scope):
 
     async def walk(self, folder: bytes) -> AsyncIterator[bytes]:
         """Yield the keys of all pages of `list_shown`. Raises AccessDenied."""
-        mark = START
+        marker = START
         while True:
-            page = await self.list_shown(folder, mark)
+            page = await self.list_shown(folder, marker)
             for entry in page.entries:
                 yield entry.key
             if page.next is None:
                 return
-            mark = page.next
+            marker = page.next
 
     async def search_small(self, words: str, keys_max: int) -> list[Ranked] | None:
         """Return the matches in the whole bucket with one read, or None if it has too many files.
 
         Raises AccessDenied.
         """
-        if self.rights.hides_unreadable:
-            raise not_yours()
-        view, scope = View(b"", Order("name", False), Search(words)), self.rights.listable(b"")
+        self._refuse_links()
+        view = View(b"", Order(), Search(words))
+        scope = self.rights.listable(b"")
         return await search_small(self.store.listing, self.bucket.id, scope, view, keys_max)
 
     async def search(
         self, view: View, start: ListMarker | bytes = START, *, build: bool = True
-    ) -> Stretch:
-        """Return the first entries of the next stretch of a sorted or searched folder.
+    ) -> PartialListing:
+        """Return the first entries of a sorted or searched folder among the next range of keys.
 
-        A search from above an account's folders covers all of them. With `build`, a bucket that has
-        no file index gets one. Raises AccessDenied.
+        `start` is the `next` of the previous result. A search from above an account's folders
+        covers all of them. With `build`, a bucket that has no file index gets one. Raises
+        AccessDenied.
         """
-        rights, store, folder = self.rights, self.store, view.folder
-        if rights.hides_unreadable:
-            raise not_yours()
-        if not (view.search or rights.may_list(folder)):
-            names = rights.folders_toward_own(folder)
-            own = sorted(Ranked(view.order.of_folder(name[len(folder) :]), name) for name in names)
-            return Stretch(own, len(own), len(own), None)
-        scope, bucket = rights.listable(folder), self.bucket.id
-        prefixes = rights.wholly_listable(scope) if view.search else [folder]
-        if prefixes and (start == START or isinstance(start, bytes)):
-            at = start if isinstance(start, bytes) else b""
-            found = await indexed_stretch(store.listing, bucket, prefixes, view, at, build)
-            if found and (not view.search or all(scope.shows(each.key) for each in found.entries)):
-                return found
-        mark = START if isinstance(start, bytes) else start
-        stretch = await read_stretch(store.listing, store.clock, bucket, scope, view, mark)
-        return stretch._replace(has_restarted=isinstance(start, bytes))
+        self._refuse_links()
+        if not view.search and not self.rights.may_list(view.folder):
+            return self._folders_toward_grants(view)
+        scope = self.rights.listable(view.folder)
+
+        if isinstance(start, bytes):
+            indexed = await self._search_index(scope, view, position=start, build=build)
+            if indexed is not None:
+                return indexed
+            # A scan can't continue from a position in the index.
+            scanned = await self._scan(scope, view, START)
+            return scanned._replace(has_restarted=True)
+        if start == START:
+            indexed = await self._search_index(scope, view, position=b"", build=build)
+            if indexed is not None:
+                return indexed
+        return await self._scan(scope, view, start)
+
+    def _folders_toward_grants(self, view: View) -> PartialListing:
+        """Return the subfolders that lead to the principal's grants. Raises AccessDenied."""
+        entries = sorted(
+            Ranked(view.order.of_folder(subfolder.removeprefix(view.folder)), subfolder)
+            for subfolder in self.rights.folders_toward_own(view.folder)
+        )
+        return PartialListing(entries, found=len(entries), read=len(entries), next=None)
+
+    async def _search_index(
+        self, scope: Listable, view: View, *, position: bytes, build: bool
+    ) -> PartialListing | None:
+        """Return the file index's result, or None if it has none that the principal may see.
+
+        The index knows no rights. A search enters subfolders, so it can use the index only if none
+        of them is hidden. Sorting shows only what a listing of the folder shows.
+        """
+        prefixes = self.rights.wholly_listable(scope) if view.search else [view.folder]
+        if not prefixes:
+            return None
+        query = EntriesQuery(prefixes, view, position)
+        indexed = await indexed_listing(self.store.listing, self.bucket.id, query, build=build)
+        if indexed is None:
+            return None
+        if view.search and not indexed.is_within(scope):
+            return None
+        return indexed
+
+    async def _scan(self, scope: Listable, view: View, start: ListMarker) -> PartialListing:
+        store = self.store
+        return await scan_folder(store.listing, store.clock, self.bucket.id, scope, view, start)
 
     async def measure(self, folder: bytes, start: ListMarker = START) -> FolderSize:
-        """Count the files below a folder whose names may be listed. Raises AccessDenied."""
-        rights, store, bucket = self.rights, self.store, self.bucket.id
-        if rights.hides_unreadable:
-            raise not_yours()
-        scope = rights.listable(folder)
-        prefixes = rights.wholly_listable(scope)
-        if prefixes and (found := await indexed_usage(store.listing, bucket, prefixes, build=True)):
-            usage, is_exact = found
-            sees_old = not rights.may_be_denied(LIST_VERSIONS) and all(
-                rights.may_list(each, LIST_VERSIONS, deep=True) for each in prefixes
-            )
-            files, old = usage.objects - usage.folder_markers, usage if sees_old else None
-            return FolderSize(files, usage.current_bytes, None, True, is_exact, old)
-        files = size = 0
-        until_us = store.clock.monotonic_us() + READ_US_MAX
+        """Count the files below a folder whose names may be listed. Raises AccessDenied.
+
+        The sums of the file index are used only if they include no hidden subfolder.
+        """
+        bucket = self.bucket.id
+        self._refuse_links()
+        scope = self.rights.listable(folder)
+        if prefixes := self.rights.wholly_listable(scope):
+            indexed = await indexed_usage(self.store.listing, bucket, prefixes, build=True)
+            if indexed is not None:
+                usage = indexed.usage
+                return FolderSize(
+                    files=usage.objects - usage.folder_markers,
+                    size=usage.current_bytes,
+                    next=None,
+                    is_whole=True,
+                    is_exact=indexed.is_exact,
+                    usage=usage if self._may_list_all_versions(prefixes) else None,
+                )
+        return await self._measure_by_scan(bucket, scope, start)
+
+    def _may_list_all_versions(self, prefixes: list[bytes]) -> bool:
+        """Return whether the principal may see every old version below the prefixes."""
+        if self.rights.may_be_denied(LIST_VERSIONS):
+            return False  # The Deny may be about any subfolder.
+        return all(self.rights.may_list(prefix, LIST_VERSIONS, deep=True) for prefix in prefixes)
+
+    async def _measure_by_scan(
+        self, bucket: BucketId, scope: Listable, start: ListMarker
+    ) -> FolderSize:
+        """Count the files in `scope` from `start` until they end or a limit is reached."""
+        clock = self.store.clock
+        until_us = clock.monotonic_us() + READ_US_MAX
+        files = 0
+        size = 0
         for _ in range(READ_KEYS_MAX // LIST_KEYS_MAX):
-            page = await shown_page(store.listing, bucket, scope, start)
-            files += sum(not entry.key.endswith(b"/") for entry in page.entries)
-            size += sum(entry.size for entry in page.entries)
-            if page.next is None or store.clock.monotonic_us() >= until_us:
+            page = await shown_page(self.store.listing, bucket, scope, start)
+            for entry in page.entries:
+                size += entry.size
+                if not entry.key.endswith(b"/"):
+                    files += 1
+            if page.next is None or clock.monotonic_us() >= until_us:
                 break
             start = page.next
         return FolderSize(files, size, page.next)

@@ -1,4 +1,4 @@
-"""Lists the bin of a folder, one stretch at a time, and empties the bin of a bucket."""
+"""Lists the bin of a folder, one range of keys at a time, and empties the bin of a bucket."""
 
 from __future__ import annotations
 
@@ -43,10 +43,10 @@ def format_position(at: DeletedPosition | None) -> str | None:
 
 
 async def list_bin(ctx: RequestContext) -> web.StreamResponse:
-    """Return the first rows of one stretch of the bin of `folder`.
+    """Return the first rows of one range of keys of the bin of `folder`.
 
     `search` filters by path, and `deletion` by the deletion of a row. `from` is the `next` token of
-    the previous stretch. `afterRank` skips the whole rows up to that one.
+    the previous response. `afterRank` skips the whole rows up to that one.
     """
     files, query = await requested_files(ctx), ctx.request.query
     within = Deletion.parse(query["deletion"]) if query.get("deletion") else None
@@ -56,7 +56,7 @@ async def list_bin(ctx: RequestContext) -> web.StreamResponse:
         after_rank = bytes.fromhex(query.get("afterRank", ""))
     except ValueError as error:
         raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
-    stretch = await files.bin(view, after_rank, parse_position(query.get("from")))
+    result = await files.bin(view, after_rank, parse_position(query.get("from")))
 
     def expiry(row: Row) -> dict[str, int | None]:
         days = bin_days(files.bucket.lifecycle.value, row.path, row.size)
@@ -64,13 +64,13 @@ async def list_bin(ctx: RequestContext) -> web.StreamResponse:
 
     return as_json(
         {
-            "entries": [_as_json(each) | expiry(each.row) for each in stretch.rows],
+            "entries": [_as_json(each) | expiry(each.row) for each in result.rows],
             "limit": ROWS_MAX,
-            "found": stretch.found,
-            "parts": [_part_json(each) | expiry(each.row) for each in stretch.parts],
-            "unfinished": stretch.unfinished and stretch.unfinished.decode("utf-8", "replace"),
-            "read": stretch.read,
-            "next": format_position(stretch.next),
+            "found": result.found,
+            "parts": [_part_json(each) | expiry(each.row) for each in result.parts],
+            "unfinished": result.unfinished and result.unfinished.decode("utf-8", "replace"),
+            "read": result.read,
+            "next": format_position(result.next),
         }
     )
 

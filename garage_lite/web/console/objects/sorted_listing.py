@@ -1,4 +1,4 @@
-"""Sorts, searches and measures a folder, one stretch at a time. The browser merges them."""
+"""Sorts, searches and measures a folder, one range of keys at a time, for the browser to merge."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ _IN_INDEX: Final = "."
 
 
 async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
-    """Return the first entries of one stretch of `folder`.
+    """Return the first entries of one range of keys of `folder`.
 
     `sort` is one of SORTS, `descending` reverses it, and `search` filters by name. `from` is the
-    `next` token of the previous stretch. `afterRank` and `afterName` (relative to the folder) skip
+    `next` token of the previous response. `afterRank` and `afterName` (relative to the folder) skip
     the entries up to that one. With `screen`, SCREEN_ENTRIES are enough. `asIs` keeps a bucket
     without a file index from getting one.
     """
@@ -49,18 +49,18 @@ async def list_sorted(ctx: RequestContext) -> web.StreamResponse:
         raise bad_request("`afterRank` and `afterName` must be those of an entry") from error
     limit = SCREEN_ENTRIES if query.get("screen") else ENTRIES_MAX
     view = View(folder, order, Search(query.get("search", "")), after, limit, hides_system(ctx))
-    stretch = await files.search(view, _position(query.get("from")), build=not query.get("asIs"))
+    result = await files.search(view, _position(query.get("from")), build=not query.get("asIs"))
     converts = ctx.node.s3.converter() is not None
     return as_json(
         {
-            "entries": [_as_json(each) | photo_json(each, converts) for each in stretch.entries],
-            "limit": stretch.limit,
-            "found": stretch.found,
-            "read": stretch.read,
-            "next": _token(stretch.next),
-            "restarted": stretch.has_restarted,
+            "entries": [_as_json(each) | photo_json(each, converts) for each in result.entries],
+            "limit": result.limit,
+            "found": result.found,
+            "read": result.read,
+            "next": _token(result.next),
+            "restarted": result.has_restarted,
         }
-        | ({"hasHidden": True} if stretch.has_hidden else {})
+        | ({"hasHidden": True} if result.has_hidden else {})
     )
 
 

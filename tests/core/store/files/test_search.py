@@ -4,7 +4,7 @@ import pytest
 
 from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.store.files import search
-from garage_lite.core.store.files.search import View, read_stretch
+from garage_lite.core.store.files.search import View, scan_folder
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.core.store.listing.service import Listing
@@ -69,7 +69,7 @@ async def test_stretches_add_up_to_the_order_of_the_whole_folder(tmp_path, monke
             view = View(b"f/", Order("size", descending=True), Search(""), after)
             best, found, start = [], 0, ListMarker(b"", False)
             while start is not None:
-                stretch = await read_stretch(
+                stretch = await scan_folder(
                     ShortPages(w.tables),
                     w.clock,
                     w.bucket.id,
