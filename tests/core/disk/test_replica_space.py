@@ -1,8 +1,12 @@
 """Tests what a replica stores at its storage limit and on a nearly full disk."""
 
+from unittest.mock import patch
+
 import pytest
 
+from garage_lite.core.disk.lsm.reserve import Reserve
 from garage_lite.core.errors import DiskFull
+from garage_lite.core.limits import GIB
 from garage_lite.core.model.objects import Supersedes, VersionKind
 from tests.core.table.sample_versions import put, version
 from tests.core.workers.block.block_node import Node
@@ -55,5 +59,39 @@ def test_only_a_single_node_without_room_drops_a_tombstone_at_once(is_low, singl
         node.metadata.admission.is_low = is_low
         await apply(node, [tombstone], deletes_only=True, single_node=single_node)
         assert (node.replica.durable.get(tombstone.key) is not None) == is_kept
+
+    run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("options", "reserve"),
+    [
+        ({}, Reserve.NONE),
+        ({"deletes_only": True}, Reserve.DELETION),
+        ({"deletes_only": True, "control": True}, Reserve.CONTROL),
+    ],
+)
+def test_the_reserve_that_a_write_below_the_limit_may_use(options, reserve):
+    async def scenario():
+        node = await Node.open()
+        node.replica.space = node.store.files.space
+        node.replica.space.limit = GIB
+        with patch.object(node.metadata, "commit", wraps=node.metadata.commit) as commit:
+            await apply(node, put(MARKER), **options)
+        assert commit.call_args.kwargs["reserve"] is reserve
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("is_low", [True, False])
+def test_a_nearly_full_disk_does_not_repeat_a_deleted_key_in_a_queue(is_low):
+    async def scenario():
+        node = await Node.open()
+        node.metadata.admission.is_low = is_low
+        with patch.object(node.metadata, "commit", wraps=node.metadata.commit) as commit:
+            await apply(node, put(MARKER, b"a long name"))
+        (rows,) = commit.call_args.args
+        with_name = [key for key, _ in rows if b"a long name" in key]
+        assert len(with_name) == (1 if is_low else 2)
 
     run(scenario())

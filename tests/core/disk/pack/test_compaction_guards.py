@@ -113,3 +113,15 @@ def test_a_pack_is_not_given_up_while_another_directory_has_it(expected_in_other
         await check(node, KEPT)
 
     run(scenario())
+
+
+def test_an_open_pack_whose_file_has_vanished_gets_no_more_blocks():
+    async def scenario():
+        node = await Node.open()
+        await node.put(b"lost with its pack", 1)
+        (pack,) = node.store.files.pack_sizes()
+        node.disk.remove(*packs(node))
+        await compact(node, pack)
+        assert pack not in node.store.files.packs.appender.open_packs
+
+    run(scenario())

@@ -5,11 +5,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from garage_lite.core.block.resync import EARLY_DELETE_US, deletion_rows
+from garage_lite.core.block.resync import EARLY_DELETE_US, deletion_rows, due_key, resync_rows
 from garage_lite.core.workers.block.reclaim import ReclaimWorker
 from tests.core.blocks_on_disk import named
 from tests.core.workers.block.block_node import Node
-from tests.core.workers.block.packed_node import finish
+from tests.core.workers.block.packed_node import finish, restarted
 from tests.sim.harness.loop import run
 
 CONTENT = b"a deleted photo"
@@ -151,5 +151,30 @@ def test_a_block_that_is_wanted_during_its_deletion_stays_queued(event):
         node.store.files.delete = delete_slowly
         await finish(ReclaimWorker(node.store, owners_agree))
         assert node.store.entry(BLOCK).due_us <= node.clock.now_us()
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("is_counted", [True, False])
+def test_a_block_is_deleted_after_a_restart_whether_or_not_the_queue_was_counted(is_counted):
+    async def scenario():
+        node = await restarted(await with_unreferenced_block())
+        node.store.files.space.disk_error("disk full")
+        if is_counted:
+            node.replica.resync_counts.set_slice(BLOCK[0], [node.store.entry(BLOCK).encode()])
+            node.replica.resync_counts.is_exact = True
+        await finish(ReclaimWorker(node.store, owners_agree))
+        assert not node.store.files.has(BLOCK)
+
+    run(scenario())
+
+
+def test_a_block_is_dequeued_by_its_valid_index_row_and_not_by_a_stale_one():
+    async def scenario():
+        node = await with_unreferenced_block()
+        earlier = node.store.entry(BLOCK)._replace(due_us=node.clock.now_us())
+        await node.store.write(resync_rows(BLOCK, *earlier))
+        await finish(ReclaimWorker(node.store, owners_agree))
+        assert node.replica.durable.get(due_key(earlier.due_us, BLOCK)) is None
 
     run(scenario())
