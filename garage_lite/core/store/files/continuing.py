@@ -1,12 +1,15 @@
 """Tells the second run of a rename that was stopped from a merge with another folder.
 
-A rename that leaves files under both names notes each such folder, if its new name had no other
-files, and each link that was going to follow:
+Both find files in the new folder. In a merge, grants and links must not follow unasked, because
+they would open those files. In a second run they may, because the files came from the old folder.
 
-    "stopped-renames"   [[digest of the bucket, both names and the link, timestamp], ...]
+A rename that leaves files under both names therefore stores a *note* for each such folder whose new
+name had no other files, and one for each grant and folder link of such a folder:
+
+    "stopped-renames"   [[digest of the bucket, both names and the holder, timestamp], ...]
 
 Jobs in one place exclude each other, so what was renamed into the new folder before that timestamp
-came from the old one. Any node writes this setting. A note that is lost only causes a question.
+came from the old one. Any node writes this setting. If such a note is lost, the user is only asked.
 
 The same setting has the notes of core/workers/folders/notes.py, where version 0.4.0 expects them.
 """
@@ -16,8 +19,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import Collection
-from typing import Any, Final
+from collections.abc import Collection, Mapping
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, OperationAborted, Unavailable
 from garage_lite.core.ids import BucketId
@@ -34,77 +37,156 @@ NOTES_MAX: Final = 256
 PREVIEW_VERSIONS: Final = 5000
 """The versions that a request looks at. A job looks at all of them before it moves a file."""
 _PAGE_VERSIONS: Final = 500
+DROP: Final = 0
+"""In place of an encoded note, this makes `StoppedRenames.change` drop only that note."""
 
 
-def note_of(bucket: BucketId, old: bytes, new: bytes, link: str = "") -> str:
-    return hashlib.sha256(repr((bucket.hex(), old, new, link)).encode()).hexdigest()[:24]
+class Note(NamedTuple):
+    """The record of a move or copy between two names."""
+
+    timestamp_us: int
+    is_answered: bool
+    """Whether the move is complete, and its client has been told."""
+
+    @classmethod
+    def decode(cls, stored: int) -> Note:
+        """Return the note for a stored timestamp, which is negative once it is answered."""
+        return cls(abs(stored), is_answered=stored < 0)
+
+    def encode(self) -> int:
+        return -self.timestamp_us if self.is_answered else self.timestamp_us
 
 
-def _is_own(entry: VersionEntry, until: int, is_back: bool) -> bool:
-    """The old folder's own files are those that it had when the rename stopped."""
-    if (renamed := entry.attributes.entries.get(RENAMED_FROM)) is not None:
-        return renamed_us(entry.attributes, renamed.timestamp_us) <= until
-    return is_back and entry.mtime_ms <= until // 1000
+def note_of(bucket: BucketId, old: bytes, new: bytes, label: str = "") -> str:
+    """Return the digest under which a note is stored. `label` tells notes with the same names
+    apart. For a grant or a link, it is the holder's id."""
+    return hashlib.sha256(repr((bucket.hex(), old, new, label)).encode()).hexdigest()[:24]
+
+
+def belongs_to_rename(entry: VersionEntry, stopped_us: int, *, is_in_old_folder: bool) -> bool:
+    """Return whether a version was part of a folder when the rename of that folder stopped.
+
+    It was if it got its name before then. In the new folder, only a rename counts for this: a file
+    that was uploaded there has never been in the shared folder.
+    """
+    renamed = entry.attributes.entries.get(RENAMED_FROM)
+    if renamed is not None:
+        return renamed_us(entry.attributes, renamed.timestamp_us) <= stopped_us
+    return is_in_old_folder and entry.mtime_ms <= stopped_us // 1000
+
+
+def with_notes(
+    stored: Mapping[str, int], ended: Collection[int], added: Mapping[str, int]
+) -> dict[str, int]:
+    """Return the encoded notes with the `added` ones, and without those whose value has `ended`.
+
+    Beyond `NOTES_MAX`, answered notes are dropped before unanswered ones, each the oldest first.
+    """
+    notes = {
+        digest: value
+        for digest, value in stored.items()
+        if value not in ended and digest not in added
+    }
+    notes |= {digest: value for digest, value in added.items() if value != DROP}
+
+    answered = []
+    unanswered = []
+    for digest, value in notes.items():
+        if Note.decode(value).is_answered:
+            answered.append(digest)
+        else:
+            unanswered.append(digest)
+    kept = [*answered, *unanswered][-NOTES_MAX:]
+    return {digest: notes[digest] for digest in kept}
 
 
 class StoppedRenames:
-    """The notes as one move sees them."""
+    """The notes as they were when one move read them."""
 
     def __init__(
         self, settings: SharedSettings, listing: Listing, bucket: BucketId, *, is_preview: bool
     ) -> None:
-        self._settings, self._listing, self._bucket = settings, listing, bucket
+        self._settings = settings
+        self._listing = listing
+        self._bucket = bucket
+        self._versions_left = PREVIEW_VERSIONS if is_preview else float("inf")
+        self._scans: dict[tuple[bytes, int], bool] = {}
+        """The results of `_holds_only_its_part`, by folder and timestamp."""
         self.notes: dict[str, int] = dict(settings.get(_SETTING) or ())
-        self._budget = PREVIEW_VERSIONS if is_preview else float("inf")
-        self._answers: dict[tuple[bytes, int], bool] = {}
+        """The encoded notes by digest."""
         self.outdated: list[str] = []
-        """The notes of folders that have been found to hold other files."""
+        """The digests of notes whose folders have turned out to hold unrelated files."""
 
-    async def continues(self, old: bytes, new: bytes, link: str = "") -> bool:
-        """Return whether `new` holds nothing but the other part of the folder `old`."""
-        for is_back, names in ((False, (old, new)), (True, (new, old))):
-            if (until := self.notes.get(note := note_of(self._bucket, *names, link))) is not None:
-                if (new, until) not in self._answers:
-                    self._answers[new, until] = await self._has_only_own(new, until, is_back)
-                if self._answers[new, until]:
-                    return True
-                self.outdated.append(note)
-        return False
+    async def continues(self, old: bytes, new: bytes, holder_id: str = "") -> bool:
+        """Return whether `new` holds nothing but the other part of the folder `old`.
 
-    async def _has_only_own(self, folder: bytes, until: int, is_back: bool) -> bool:
-        at: VersionListMarker | None = VersionListMarker(folder, None)
-        while at is not None and self._budget > 0:
+        Moving `old` to `new` then finishes a stopped rename, or takes one back.
+        """
+        forwards = note_of(self._bucket, old, new, holder_id)
+        if await self._is_note_valid(forwards, new, is_old_folder=False):
+            return True
+        backwards = note_of(self._bucket, new, old, holder_id)
+        return await self._is_note_valid(backwards, new, is_old_folder=True)
+
+    async def _is_note_valid(self, digest: str, folder: bytes, *, is_old_folder: bool) -> bool:
+        """Return whether a note exists, and one of its two folders has got no other files since.
+
+        If the folder has, the note is added to `outdated`.
+        """
+        if digest not in self.notes:
+            return False
+        stopped_us = Note.decode(self.notes[digest]).timestamp_us
+        if (folder, stopped_us) not in self._scans:
+            self._scans[folder, stopped_us] = await self._holds_only_its_part(
+                folder, stopped_us, is_old_folder=is_old_folder
+            )
+        is_valid = self._scans[folder, stopped_us]
+        if not is_valid:
+            self.outdated.append(digest)
+        return is_valid
+
+    async def _holds_only_its_part(
+        self, folder: bytes, stopped_us: int, *, is_old_folder: bool
+    ) -> bool:
+        """Return whether every version in a folder belongs to the rename that stopped then.
+
+        A preview assumes so for the versions beyond its limit, because the job checks them all.
+        """
+        marker: VersionListMarker | None = VersionListMarker(folder, None)
+        while marker is not None and self._versions_left > 0:
             await asyncio.sleep(0)
             page = await self._listing.versions(
                 self._bucket,
                 prefix=folder,
-                key_marker=at.key,
-                version_marker=at.version_id,
+                key_marker=marker.key,
+                version_marker=marker.version_id,
                 limit=_PAGE_VERSIONS,
             )
-            if not all(_is_own(each, until, is_back) for each in page.entries):
-                return False
-            at, self._budget = page.next, self._budget - len(page.entries)
+            for entry in page.entries:
+                if not belongs_to_rename(entry, stopped_us, is_in_old_folder=is_old_folder):
+                    return False
+            self._versions_left -= len(page.entries)
+            marker = page.next
         return True
 
     async def change(
         self, dropped: Collection[str], added: dict[str, int], *, must: bool = False
     ) -> None:
-        """Nothing is written unless a note changes. Without `must`, a failure is only logged.
+        """Drop the notes with the digests in `dropped`, and store the encoded notes in `added`.
 
-        The notes of one rename have the same timestamp, and are dropped together. Adding a note
-        with the timestamp 0 drops that one alone.
+        The notes of one rename have the same timestamp, and dropping one drops them all. A failure
+        is only logged, unless the change `must` be stored.
         """
-        ended = {self.notes[note] for note in dropped if note in self.notes}
+        ended = {self.notes[digest] for digest in dropped if digest in self.notes}
+        if not added and not ended:
+            return
 
-        def changed(old: Any) -> Any:
-            kept = [each for each in old or () if each[1] not in ended and each[0] not in added]
-            notes: list[Any] = [*kept, *(list(each) for each in added.items() if each[1])]
-            return sorted(notes, key=lambda each: each[1] > 0)[-NOTES_MAX:] or None
+        def changed(document: Any) -> Any:
+            notes = with_notes(dict(document or ()), ended, added)
+            return [[digest, value] for digest, value in notes.items()] or None
 
         try:
-            if added or ended:
-                await self._settings.change(_SETTING, changed)
+            await self._settings.change(_SETTING, changed)
         except (Unavailable, OperationAborted, InvalidArgument) as error:
             if must:
                 raise

@@ -1,16 +1,19 @@
 """Says who gains or loses access when files move or are copied.
 
-Rights are compared for samples: the first key of each selected item, and of each folder in it that
-has a grant, a link or a policy of its own under either name. Conditions on addresses, tags and the
-like are not known here. The statements that have them are among the `mentions`.
+The result is shown in a preview or a report. It grants and refuses nothing.
+
+Rights are compared for samples: the first key of each *place*. A place is a selected item, or a
+folder in it that a grant, a link or a policy names, under its old or its new name. Conditions on
+addresses, tags and the like can't be evaluated here. Their statements are among the `mentions`.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -27,7 +30,8 @@ from garage_lite.core.model.buckets import Bucket, Permission, Versioning
 from garage_lite.core.model.lifecycle import noncurrent_days
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.files.following import Fate, Follower, Plan, Sharing
+from garage_lite.core.store.files.following import Sharing
+from garage_lite.core.store.files.following_rules import Fate, Follower, Plan
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.store.files.selection import Selection, parent_of
@@ -44,6 +48,8 @@ _May = Callable[[Bucket, str, str], bool]
 
 
 class Party(NamedTuple):
+    """Somebody who may have access to files."""
+
     kind: str
     """account, key, link, public or website."""
     name: str = ""
@@ -77,6 +83,53 @@ class LeftBehind(NamedTuple):
     """After how many days lifecycle rules remove all of them, if that is certain."""
 
 
+class _Sample(NamedTuple):
+    """One key, before and after the move or copy."""
+
+    old: str
+    new: str
+
+
+class _PartyRights(NamedTuple):
+    party: Party
+    before: _May
+    after: _May
+
+
+class AccessChange(NamedTuple):
+    """What one party may do with one sample, under its old and its new name."""
+
+    before: Permission
+    after: Permission
+
+
+class Difference(Enum):
+    """What a party gains or loses."""
+
+    NOTHING = auto()
+    WRITING = auto()
+    """Only the right to change files that it can read anyway."""
+    ACCESS = auto()
+
+
+def gain_in(changes: Iterable[AccessChange]) -> Difference:
+    """Return the most that a party gains for any sample."""
+    gain = Difference.NOTHING
+    for change in changes:
+        added = change.after & ~change.before
+        if not added:
+            continue
+        if Permission.READ not in change.before:
+            return Difference.ACCESS
+        gain = Difference.WRITING
+    return gain
+
+
+def loss_in(changes: Iterable[AccessChange]) -> Difference:
+    """Return the most that a party loses for any sample, which it would gain by moving back."""
+    return gain_in(AccessChange(before=each.after, after=each.before) for each in changes)
+
+
 def party_of(holder: Account | ShareLink) -> Party:
     if isinstance(holder, Account):
         return Party("account", holder.name, holder.id)
@@ -85,218 +138,326 @@ def party_of(holder: Account | ShareLink) -> Party:
 
 def devices_at(catalog: CatalogCache, bucket: Bucket, chosen: Selection) -> list[str]:
     """Return the names of the devices whose folders are selected, or are in a selected one."""
-    return [
-        key.name.value
-        for key in catalog.access_keys()
-        if key.is_device
-        if any(chosen.item_of(each.encode()) for each in Identity(key, None).folders(bucket))
-    ]
+    names = []
+    for key in catalog.access_keys():
+        if not key.is_device:
+            continue
+        folders = Identity(key, None).folders(bucket)
+        if any(chosen.item_of(folder.encode()) for folder in folders):
+            names.append(key.name.value)
+    return names
 
 
-def _facts(name: str | None) -> Facts:
-    known = {"aws:securetransport": "true"} | ({} if name is None else OF_USERS | {USERNAME: name})
+def _facts(username: str | None) -> Facts:
+    """Return the condition keys of a request over HTTPS, by this user or an anonymous one."""
+    known = {"aws:securetransport": "true"}
+    if username is not None:
+        known.update(OF_USERS)
+        known[USERNAME] = username
     return lambda key: (known[key],) if key in known else None
 
 
-def _of_identity(identity: Identity, bucket: Bucket, action: str, key: str) -> bool:
+def _identity_may(identity: Identity, bucket: Bucket, action: str, key: str) -> bool:
     return identity.permits(bucket, action, key, _facts(identity.name))
 
 
-def _of_key(key_id: str, bucket: Bucket, action: str, key: str) -> bool:
+def _key_may(key_id: str, bucket: Bucket, action: str, key: str) -> bool:
     granted = _PERMISSIONS.get(action, Permission.READ) in bucket.permissions_of(key_id)
     return permits(bucket, action, key_id, key, _facts(key_id), granted=granted)
 
 
-def _of_public(bucket: Bucket, action: str, key: str) -> bool:
+def _public_may(bucket: Bucket, action: str, key: str) -> bool:
     return permits(bucket, action, ANONYMOUS_ID, key, _facts(None), granted=False)
 
 
-def _of_website(bucket: Bucket, action: str, key: str) -> bool:
-    if action != GET_OBJECT or bucket.website.value is None or blocks(bucket, Block.POLICY):
+def _website_may(bucket: Bucket, action: str, key: str) -> bool:
+    is_served = bucket.website.value is not None and not blocks(bucket, Block.POLICY)
+    return is_served and action == GET_OBJECT and not _denies_anonymous(bucket, action, key)
+
+
+def _denies_anonymous(bucket: Bucket, action: str, key: str) -> bool:
+    return not permits(bucket, action, ANONYMOUS_ID, key, _facts(None), granted=True)
+
+
+def _link_works(bucket: Bucket, link: ShareLink, creator: Account | None, key: str) -> bool:
+    """Return whether a link serves this key: no policy denies it, and its creator may share it."""
+    action = PUT_OBJECT if link.kind == LinkKind.UPLOAD else GET_OBJECT
+    if _denies_anonymous(bucket, action, key):
         return False
-    return permits(bucket, action, ANONYMOUS_ID, key, _facts(None), granted=True)
+    return creator is None or may_share(Identity(None, creator), bucket, link)
 
 
 def _access(may: _May, bucket: Bucket, key: str) -> Permission:
-    read = Permission.READ if may(bucket, GET_OBJECT, key) else Permission.NONE
-    return read | Permission.WRITE if may(bucket, PUT_OBJECT, key) else read
+    access = Permission.NONE
+    if may(bucket, GET_OBJECT, key):
+        access |= Permission.READ
+    if may(bucket, PUT_OBJECT, key):
+        access |= Permission.WRITE
+    return access
 
 
-def _note(
-    party: Party,
-    changes: set[tuple[Permission, Permission]],
-    whole: list[Party],
-    writing: list[Party],
-) -> None:
-    """Add a party whose second rights exceed its first somewhere to one of the two lists."""
-    if smaller := [first for first, second in changes if second & ~first]:
-        (writing if all(Permission.READ in each for each in smaller) else whole).append(party)
+def _add_once(parties: list[Party], party: Party) -> None:
+    if party not in parties:
+        parties.append(party)
 
 
 class Comparison:
-    """One move or copy. A copy has no `plan`."""
+    """Compares everybody's access before and after one move or copy."""
 
     def __init__(
         self, sharing: Sharing, source: Bucket, target: Bucket, chosen: Selection, plan: Plan | None
     ) -> None:
-        self._sharing, self._catalog = sharing, sharing.catalog
-        self._source, self._target, self._chosen, self._plan = source, target, chosen, plan
-        self._fates = {} if plan is None else plan.fates
+        """A copy has no `plan`, because no grant or link follows it."""
+        self._sharing = sharing
+        self._catalog = sharing.catalog
+        self._source = source
+        self._target = target
+        self._chosen = chosen
+        self._is_move = plan is not None
+        self._plan = Plan() if plan is None else plan
+
         now_ms = sharing.clock.now_ms()
-        buckets = sorted({source.id, target.id})
-        self._links = [one for each in buckets for one in bucket_links(self._catalog, each, now_ms)]
+        self._links: list[ShareLink] = []
+        for bucket_id in sorted({source.id, target.id}):
+            self._links += bucket_links(self._catalog, bucket_id, now_ms)
 
     async def effects(self) -> Effects:
-        places = list(dict.fromkeys(self._places()))
-        found = Effects(is_partial=len(places) > SAMPLES_MAX)
-        samples = [
-            sample for place in places[:SAMPLES_MAX] if (sample := await self._sample(place))
-        ]
-        readers = await self._compare(samples, found)
-        for each, fate in self._fates.items():
-            if self._plan is not None and (each in self._plan.doubts or each in self._plan.lowered):
-                continue  # The plan names it, with the reason.
-            if fate is not Fate.FOLLOWS and party_of(each.holder) in readers:
-                continue
-            worked, works = True, fate is Fate.FOLLOWS
-            if works and isinstance(each.holder, ShareLink):
-                worked, works = await self._link_works(each.holder, each)
-            named = (found.follows if worked else found.gains) if works else found.loses
-            if (worked or works) and (party := party_of(each.holder)) not in named:
-                named.append(party)
-        found.mentions = self._mentions()
-        return found
+        """Return who gains or loses access, and which grants and links follow."""
+        places = self._places()
+        samples = []
+        for place in places[:SAMPLES_MAX]:
+            sample = await self._sample(place)
+            if sample is not None:
+                samples.append(sample)
 
-    async def _compare(self, samples: Sequence[tuple[str, str]], found: Effects) -> set[Party]:
-        """Note whose rights change, and return who can read every sample under its new name."""
+        effects = Effects(is_partial=len(places) > SAMPLES_MAX)
+        readers = await self._add_changed_rights(effects, samples)
+        await self._add_followers(effects, readers)
+        effects.mentions = self._mentions()
+        return effects
+
+    async def _add_changed_rights(self, effects: Effects, samples: Sequence[_Sample]) -> set[Party]:
+        """Add the parties whose rights change. Return those who can read all samples afterwards."""
         readers = set[Party]()
-        for party, before, after in self._parties():
+        for rights in self._parties():
             await asyncio.sleep(0)
-            changes = {
-                (_access(before, self._source, old), _access(after, self._target, new))
-                for old, new in samples
-            }
-            _note(party, changes, found.gains, found.gains_writing)
-            if self._plan is not None:
-                _note(party, {(new, old) for old, new in changes}, found.loses, found.loses_writing)
-            if changes and all(Permission.READ in new for _, new in changes):
-                readers.add(party)
+            changes = {self._access_change(rights, sample) for sample in samples}
+
+            gain = gain_in(changes)
+            if gain is Difference.ACCESS:
+                effects.gains.append(rights.party)
+            elif gain is Difference.WRITING:
+                effects.gains_writing.append(rights.party)
+
+            # A copy leaves the originals, so nobody loses by it.
+            loss = loss_in(changes) if self._is_move else Difference.NOTHING
+            if loss is Difference.ACCESS:
+                effects.loses.append(rights.party)
+            elif loss is Difference.WRITING:
+                effects.loses_writing.append(rights.party)
+
+            if changes and all(Permission.READ in change.after for change in changes):
+                readers.add(rights.party)
         return readers
 
-    async def left_behind(self) -> LeftBehind | None:
-        """For a move that takes no history along. Return None if the bucket keeps none."""
-        source = self._source
-        if source.versioning.value == Versioning.OFF:
-            return None
-        places = list(dict.fromkeys(self._places()))[:SAMPLES_MAX]
-        keys = [(await self._sample(place) or [place.decode()])[0] for place in places]
-        readers = []
-        for party, _, after in self._parties():
-            await asyncio.sleep(0)
-            if party.kind != "link" and any(after(source, _GET_VERSION, key) for key in keys):
-                readers.append(party)
-        days = [noncurrent_days(source.lifecycle.value, one.source) for one in self._chosen.items]
-        is_certain = all(days) and not may_hold_locks(source)
-        return LeftBehind(readers, max(filter(None, days)) if is_certain else None)
+    def _access_change(self, rights: _PartyRights, sample: _Sample) -> AccessChange:
+        return AccessChange(
+            before=_access(rights.before, self._source, sample.old),
+            after=_access(rights.after, self._target, sample.new),
+        )
 
-    async def _link_works(self, link: ShareLink, follower: Follower) -> tuple[bool, bool]:
-        """Return whether a link that takes the new name works before and after that."""
+    async def _add_followers(self, effects: Effects, readers: set[Party]) -> None:
+        """Add the holders of the moved files' grants and links, according to their fates.
+
+        `readers` can read the files after the move, so they don't lose them when one grant ends.
+        """
+        for follower, fate in self._plan.fates.items():
+            if follower in self._plan.doubts or follower in self._plan.lowered:
+                continue  # The preview lists it separately, with the reason.
+            party = party_of(follower.holder)
+            if fate is not Fate.FOLLOWS:
+                if party not in readers:
+                    _add_once(effects.loses, party)
+            elif isinstance(follower.holder, ShareLink):
+                await self._add_following_link(effects, follower.holder, follower)
+            else:
+                _add_once(effects.follows, party)
+
+    async def _add_following_link(
+        self, effects: Effects, link: ShareLink, follower: Follower
+    ) -> None:
+        """Add a link that gets the new name, according to whether it works before and after."""
         await asyncio.sleep(0)
-        bucket, creator = self._source, self._catalog.account(link.account)
-        if link.account and not (creator and creator.is_active):
-            return False, False
-        action = PUT_OBJECT if link.kind == LinkKind.UPLOAD else GET_OBJECT
-        # Only a policy can refuse a link for some of its files.
-        sample = policy_of(bucket) and await self._sample(follower.old.encode())
-        old, new = sample or (follower.old, follower.new)
+        creator = self._catalog.account(link.account)
+        has_active_creator = creator is not None and creator.is_active
+        if link.account and not has_active_creator:
+            return  # It works under neither name.
 
-        def works(name: str, key: str, account: Account | None) -> bool:
-            return permits(bucket, action, ANONYMOUS_ID, key, _facts(None), granted=True) and (
-                account is None
-                or may_share(Identity(None, account), bucket, link._replace(key=name))
-            )
+        sample = None
+        if policy_of(self._source):  # Only a policy can refuse a link for some of its files.
+            sample = await self._sample(follower.old.encode())
+        if sample is None:
+            sample = _Sample(follower.old, follower.new)
 
-        followed = creator and self._followed(creator)
-        return works(follower.old, old, creator), works(follower.new, new, followed)
+        link_after = link._replace(key=follower.new)
+        creator_after = None if creator is None else self._after_move(creator)
+        works_before = _link_works(self._source, link, creator, sample.old)
+        works_after = _link_works(self._source, link_after, creator_after, sample.new)
+        if works_before and works_after:
+            _add_once(effects.follows, party_of(link))
+        elif works_after:
+            _add_once(effects.gains, party_of(link))
+        elif works_before:
+            _add_once(effects.loses, party_of(link))
 
-    def _places(self) -> Iterator[bytes]:
-        """Yield the selected files and folders whose rights may differ from each other."""
-        items, names = self._chosen.items, set(map(str.encode, self._named()))
-        yield from {
-            parent_of(one.source): one.source for one in items if not one.is_folder
-        }.values()
-        for name in sorted(names):
-            sources = [i.source + name[len(i.target) :] for i in items if name.startswith(i.target)]
-            yield from filter(self._chosen.item_of, [name, *sources])
-        yield from (item.source for item in items if item.is_folder)
+    def _mentions(self) -> list[Mention]:
+        """Return the rules and statements that name the old names of a move, or the new names."""
+        is_same_bucket = self._source.id == self._target.id
+        # Within one bucket, each name is compared with the item's other name.
+        old_names: list[tuple[str, str | None]] = []
+        new_names: list[tuple[str, str | None]] = []
+        for item in self._chosen.items:
+            old = item.source.decode()
+            new = item.target.decode()
+            old_names.append((old, new if is_same_bucket else None))
+            new_names.append((new, old if is_same_bucket else None))
 
-    def _named(self) -> Iterator[str]:
+        accounts = self._catalog.accounts()
+        keys = self._catalog.access_keys()
+        of_source = []
+        if self._is_move:
+            other_keys = [key for key in keys if not key.is_device]  # `devices_at` names the rest.
+            of_source = mentions(self._source, accounts, other_keys, old_names, is_of_target=False)
+        return of_source + mentions(self._target, accounts, keys, new_names, is_of_target=True)
+
+    # --- versions that stay
+
+    async def left_behind(self) -> LeftBehind | None:
+        """Return who can read the versions that a move does not take along, and for how long.
+
+        Return None if the bucket keeps no versions.
+        """
+        if self._source.versioning.value == Versioning.OFF:
+            return None
+        keys = []
+        for place in self._places()[:SAMPLES_MAX]:
+            sample = await self._sample(place)
+            keys.append(place.decode() if sample is None else sample.old)
+
+        readers = []
+        for rights in self._parties():
+            await asyncio.sleep(0)
+            if rights.party.kind == "link":  # A link shows no old versions.
+                continue
+            if any(rights.after(self._source, _GET_VERSION, key) for key in keys):
+                readers.append(rights.party)
+        return LeftBehind(readers, self._days_until_removed())
+
+    def _days_until_removed(self) -> int | None:
+        """Return after how many days lifecycle rules remove the old versions of all items.
+
+        Return None if some item has no such rule, or if Object Lock may keep a version for longer.
+        """
+        longest = 0
+        for item in self._chosen.items:
+            days = noncurrent_days(self._source.lifecycle.value, item.source)
+            if not days:
+                return None
+            longest = max(longest, days)
+        return None if may_hold_locks(self._source) else longest
+
+    # --- samples
+
+    def _places(self) -> list[bytes]:
+        """Return the selected files and folders whose rights may differ from each other."""
+        items = self._chosen.items
+        # One file stands for all selected files of its folder.
+        files = {parent_of(item.source): item.source for item in items if not item.is_folder}
+        places = list(files.values())
+        for name in sorted(set(map(str.encode, self._names_with_rules()))):
+            places += self._places_at(name)
+        places += (item.source for item in items if item.is_folder)
+        return list(dict.fromkeys(places))
+
+    def _places_at(self, name: bytes) -> list[bytes]:
+        """Return the selected paths that have this name now, or are going to get it."""
+        moving_there = [
+            item.source + name.removeprefix(item.target)
+            for item in self._chosen.items
+            if name.startswith(item.target)
+        ]
+        return [path for path in (name, *moving_there) if self._chosen.item_of(path)]
+
+    def _names_with_rules(self) -> Iterator[str]:
+        """Yield the prefixes that a grant, a bucket policy or a folder link names."""
         for bucket in (self._source, self._target):
             for account in self._catalog.accounts():
                 yield from (each.folder for each in account.grants() if each.bucket == bucket.id)
-            for statement in () if (policy := policy_of(bucket)) is None else policy.statements:
-                yield from map(literal_start, statement.objects.texts)
+            policy = policy_of(bucket)
+            if policy is not None:
+                for statement in policy.statements:
+                    yield from map(literal_start, statement.objects.texts)
         yield from (link.key for link in self._links if link.kind == LinkKind.FOLDER)
 
-    async def _sample(self, place: bytes) -> tuple[str, str] | None:
-        """Return the old and the new name of the first key in a place."""
+    async def _sample(self, place: bytes) -> _Sample | None:
+        """Return both names of the first key in a place, if it has one and that is selected."""
         page = await self._sharing.listing.versions(self._source.id, prefix=place, limit=1)
         if not page.entries:
             return None
-        key = page.entries[0].key
-        if self._chosen.is_contents and place == self._chosen.items[0].source:
-            return f"{place.decode()}_", f"{self._chosen.items[0].target.decode()}_"
-        new = self._chosen.target_of(key)
-        return None if new is None else (key.decode(), new.decode())
+        item = self._chosen.items[0]
+        if self._chosen.is_contents and place == item.source:
+            # This folder's first key need not be selected, so a made-up name stands for its files.
+            return _Sample(f"{item.source.decode()}_", f"{item.target.decode()}_")
+        old = page.entries[0].key
+        new = self._chosen.target_of(old)
+        return None if new is None else _Sample(old.decode(), new.decode())
 
-    def _parties(self) -> Iterator[tuple[Party, _May, _May]]:
-        """Yield everybody who may have access, with their rights before and after."""
-        yield Party("public"), _of_public, _of_public
-        yield Party("website"), _of_website, _of_website
+    # --- parties
+
+    def _parties(self) -> Iterator[_PartyRights]:
+        """Yield everybody whose access may depend on a file's name, apart from the plan's links."""
+        yield _PartyRights(Party("public"), _public_may, _public_may)
+        yield _PartyRights(Party("website"), _website_may, _website_may)
+
         for account in self._catalog.accounts():
             if account.is_active and not account.is_admin:
-                before, after = Identity(None, account), Identity(None, self._followed(account))
-                yield party_of(account), partial(_of_identity, before), partial(_of_identity, after)
+                before = partial(_identity_may, Identity(None, account))
+                after = partial(_identity_may, Identity(None, self._after_move(account)))
+                yield _PartyRights(party_of(account), before, after)
+
         for key in self._catalog.access_keys():
-            if not key.account:
-                may = partial(self._of_key_with_policy if key.policy.value else _of_key, key.id)
-                yield Party("key", key.name.value or key.id), may, may
-        planned = {each.holder.id for each in self._fates}
+            if not key.account:  # An account stands for its keys.
+                may = partial(self._key_with_policy_may if key.policy.value else _key_may, key.id)
+                yield _PartyRights(Party("key", key.name.value or key.id), may, may)
+
+        planned = {follower.holder.id for follower in self._plan.fates}
         for link in self._links:
             if link.kind == LinkKind.FOLDER and link.id not in planned:
-                yield party_of(link), partial(self._of_link, link), partial(self._of_link, link)
+                may = partial(self._link_may, link)
+                yield _PartyRights(party_of(link), may, may)
 
-    def _followed(self, account: Account) -> Account:
-        lowered = {} if self._plan is None else self._plan.lowered
-        for each, fate in self._fates.items():
-            if fate is Fate.FOLLOWS and each.holder.id == account.id:
-                names, limit = (each.old, each.new), lowered.get(each)
-                account = account.with_moved_grant(self._source.id, *names, limit, keep=False)
-            elif fate is Fate.ENDS and each.holder.id == account.id:
-                account = account.with_level(self._source.id, each.old, None, _LATEST)
+    def _after_move(self, account: Account) -> Account:
+        """Return the account as it will be if the whole plan is carried out. Nothing is stored."""
+        bucket = self._source.id
+        for grant, fate in self._plan.fates.items():
+            if grant.holder.id != account.id:
+                continue
+            if fate is Fate.FOLLOWS:
+                limit = self._plan.lowered.get(grant)
+                account = account.with_moved_grant(bucket, grant.old, grant.new, limit, keep=False)
+            elif fate is Fate.ENDS:
+                account = account.with_level(bucket, grant.old, level=None, stamp=_LATEST)
         return account
 
-    def _of_key_with_policy(self, key_id: str, bucket: Bucket, action: str, key: str) -> bool:
-        with suppress(AccessDenied):  # It was deleted meanwhile.
-            if _of_identity(self._catalog.identity(key_id), bucket, action, key):
+    def _key_with_policy_may(self, key_id: str, bucket: Bucket, action: str, key: str) -> bool:
+        with suppress(AccessDenied):  # The key was deleted meanwhile.
+            if _identity_may(self._catalog.identity(key_id), bucket, action, key):
                 return True
-        return _of_key(key_id, bucket, action, key)
+        return _key_may(key_id, bucket, action, key)
 
-    def _of_link(self, link: ShareLink, bucket: Bucket, action: str, key: str) -> bool:
+    def _link_may(self, link: ShareLink, bucket: Bucket, action: str, key: str) -> bool:
         rights = Rights(self._catalog, self._sharing.clock, Principal.of_link(link, None), bucket)
-        with suppress(AccessDenied):  # Its account is disabled.
+        try:
             return rights.may(action, key.encode())
-        return False
-
-    def _mentions(self) -> list[Mention]:
-        is_same = self._source.id == self._target.id
-        pairs = [(item.source.decode(), item.target.decode()) for item in self._chosen.items]
-        accounts, keys = self._catalog.accounts(), self._catalog.access_keys()
-
-        def of(bucket: Bucket, names: Sequence[tuple[str, str]], is_target: bool) -> list[Mention]:
-            compared = [(name, other if is_same else None) for name, other in names]
-            named = [key for key in keys if is_target or not key.is_device]  # See `devices_at`.
-            return mentions(bucket, accounts, named, compared, is_of_target=is_target)
-
-        old = of(self._source, pairs, False) if self._plan else []
-        return old + of(self._target, [(new, name) for name, new in pairs], True)
+        except AccessDenied:  # The link's account is disabled.
+            return False
