@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, product
 from typing import Final, NamedTuple
 
@@ -26,9 +26,15 @@ PAGE_ENTRIES: Final = 50
 PAGES_MAX: Final = 100
 """The pages that the search for one name may read."""
 SPELLINGS_MAX: Final = 16
+_AFTER_NAME: Final = ["/", " ", "\u00a0"]
+"""In a key, a folder's last letter is followed by the slash or by a stray space."""
+_PATTERN_OR_CONTROL: Final = re.compile(r"[*?\x00-\x1f\x7f-\x9f]|\$\{")
+"""Finds a policy's wildcards and variables, and control characters."""
 
 
 class Found(NamedTuple):
+    """A folder's path, divided where it stops existing."""
+
     existing: str
     """The part of the path that exists, as it is stored. It is empty or ends with a slash."""
     new: str
@@ -39,6 +45,25 @@ class Found(NamedTuple):
         return self.existing + self.new
 
 
+class _Beginning(NamedTuple):
+    """One spelling of the first letters of a name."""
+
+    text: str
+    letter_count: int
+
+    def plus(self, letter: str) -> _Beginning:
+        return _Beginning(self.text + letter, self.letter_count + 1)
+
+    def until_next_choice(self, letters: list[list[str]]) -> _Beginning:
+        """Return this beginning with all the next letters that have only one spelling."""
+        beginning = self
+        for choices in letters[self.letter_count :]:
+            if len(choices) > 1:
+                break
+            beginning = beginning.plus(choices[0])
+        return beginning
+
+
 class FolderNames:
     """Looks up folders in one bucket for one request."""
 
@@ -47,12 +72,14 @@ class FolderNames:
         listing: Listing,
         bucket: Bucket,
         may_list: Callable[[bytes], bool],
-        given: Iterable[str],
+        granted_folders: Iterable[str],
     ) -> None:
-        """Only the prefixes that `may_list` accepts are read. The folders in `given` were given to
-        the asker, and count as existing even if they are empty or their parent is not listed."""
-        self._listing, self._bucket, self._may_list = listing, bucket, may_list
-        self._given = list(given)
+        """Only the prefixes that `may_list` accepts are read. The user's `granted_folders` count as
+        existing, even if they are empty or their parent may not be listed."""
+        self._listing = listing
+        self._bucket = bucket
+        self._may_list = may_list
+        self._granted_folders = list(granted_folders)
         self._children: dict[tuple[str, str], str | None] = {}
 
     async def typed(self, parent: str, text: str) -> Found:
@@ -61,14 +88,18 @@ class FolderNames:
 
         Raises InvalidArgument if a name matches several folders and none exactly.
         """
-        names = text.strip("/").split("/") if text.strip("/") else []
-        found = await self._walk(parent, names, is_typed=True)
-        first, _, rest = found.new.partition("/")
-        if not found.existing and rest and self._bucket.aliases.get(first):
-            after = next(index for index, name in enumerate(names) if trim(name)) + 1
-            if (inside := await self._walk("", names[after:], is_typed=True)).existing:
-                return inside
-        return found
+        path = text.strip("/")
+        names = path.split("/") if path else []
+        as_typed = await self._walk(parent, names, is_typed=True)
+
+        first_name, _, rest = as_typed.new.partition("/")
+        may_begin_with_bucket = not as_typed.existing and self._bucket.aliases.get(first_name)
+        if may_begin_with_bucket and rest:
+            bucket_index = next(index for index, name in enumerate(names) if trim(name))
+            without_bucket = await self._walk("", names[bucket_index + 1 :], is_typed=True)
+            if without_bucket.existing:
+                return without_bucket
+        return as_typed
 
     async def uploaded(self, parent: str, path: str) -> Found:
         """Like `typed`, for a folder from somebody's disk. New names stay as they are."""
@@ -86,58 +117,87 @@ class FolderNames:
                 "Give the prefix without s3:// and the bucket's name, as in alice/."
             )
         if not trim(text).strip("/*"):
-            is_name = "*/" in text and not (found := await self.typed("", text)).new
-            return found.folder if is_name else ""
+            return await self._folder_of_stars(text)
+
         path = checked_text(re.sub(r"/\*\s*$", "", text))
         try:
-            found = await self.typed("", path)
+            match = await self.typed("", path)
         except Unavailable:
+            # ASCII has only one normalization, so such a grant can be given without a listing.
             if not path.isascii():
                 raise
-            found = Found("", f"{trim(path).strip('/')}/")  # ASCII has one normalization.
-        if not found.folder or re.search(r"[*?\x00-\x1f\x7f-\x9f]|\$\{", found.new):
+            match = Found(existing="", new=f"{trim(path).strip('/')}/")
+        # A folder that exists may have any name.
+        if not match.folder or _PATTERN_OR_CONTROL.search(match.new):
             raise InvalidArgument(
                 coded(
                     "account.not_folder",
                     "No folder has this name. Give a whole folder, not a pattern with * or ?.",
                 )
             )
-        return checked_text(found.folder)
+        return checked_text(match.folder)
+
+    async def _folder_of_stars(self, text: str) -> str:
+        """Return the folder of a grant whose text has nothing but `*` and `/`.
+
+        That is the whole bucket, unless a folder really has a name such as `*/`.
+        """
+        if "*/" not in text:
+            return ""
+        match = await self.typed("", text)
+        return "" if match.new else match.folder
 
     async def _walk(self, parent: str, names: Sequence[str], *, is_typed: bool) -> Found:
+        """Follow the names down from `parent` for as long as they match existing folders.
+
+        The remaining names are new. Typed ones lose their stray spaces, and are dropped if blank.
+        """
         for index, name in enumerate(names):
             if (parent, name) not in self._children:
                 self._children[parent, name] = await self._child(parent, name)
-            if (child := self._children[parent, name]) is not None:
+            child = self._children[parent, name]
+            if child is not None:
                 parent += f"{child}/"
-            elif trim(name) or not is_typed:
-                rest = filter(None, map(trim, names[index:])) if is_typed else names[index:]
-                return Found(parent, "".join(f"{each}/" for each in rest))
-        return Found(parent, "")
+                continue
+            if is_typed and not trim(name):
+                continue
+
+            new_names = names[index:]
+            if is_typed:
+                new_names = [trim(each) for each in new_names if trim(each)]
+            return Found(existing=parent, new="/".join(new_names) + "/")
+        return Found(existing=parent, new="")
 
     async def _child(self, parent: str, name: str) -> str | None:
-        """Return the stored name of the subfolder that `name` means."""
-        inside = (each[len(parent) :] for each in self._given if each.startswith(parent))
-        seen = {each.partition("/")[0] for each in inside if each}
-        for exact in dict.fromkeys([name, trim(name) or name]):
-            if exact in seen or await self._exists(parent, exact):
+        """Return the stored name of the subfolder that `name` means, if there is one.
+
+        The exact name comes first, then the name without stray spaces, then other spellings.
+        """
+        granted = self._granted_children(parent)
+        exact_names = [name]
+        if trim(name) not in ("", name):
+            exact_names.append(trim(name))
+        for exact in exact_names:
+            if exact in granted or await self._exists(parent, exact):
                 return exact
-        if not (wanted := _comparable(name)):
+
+        comparable = _comparable(name)
+        if not comparable:
             return None
-        seen |= await self._beginning_like(parent, wanted)
-        matches = [each for each in seen if _comparable(each) == wanted]
-        closest = [each for each in matches if composed(each) == composed(name)] or matches
-        if len(closest) > 1:
-            raise InvalidArgument(
-                coded(
-                    "folder.ambiguous",
-                    "Several folders look like {name}. Choose one from the list, or rename one.",
-                    name=trim(name),
-                )
-            )
-        return next(iter(closest), None)
+        listed = await self._beginning_like(parent, comparable)
+        return _closest_match(name, granted | listed)
+
+    def _granted_children(self, parent: str) -> set[str]:
+        """Return the names of the subfolders that are granted folders, or lead to one."""
+        names = set()
+        for folder in self._granted_folders:
+            if folder != parent and folder.startswith(parent):
+                name, _, _ = folder.removeprefix(parent).partition("/")
+                names.add(name)
+        return names
 
     async def _exists(self, parent: str, name: str) -> bool:
+        """Return whether a subfolder has exactly this name, and the user may list it."""
         prefix = f"{parent}{name}/".encode()
         if not self._may_list(prefix):
             return False
@@ -145,28 +205,58 @@ class FolderNames:
         return bool(page.entries or page.prefixes)
 
     async def _beginning_like(self, parent: str, name: str) -> set[str]:
-        """Return some subfolders, among them the spellings of `name`."""
-        letters, found = [_spellings(each) for each in _letters(name)], set[str]()
-        # After the last letter come the slash or a space.
-        letters.append(["/", " ", "\u00a0"])
-        waiting = [(" ", 0), ("", 0)]
+        """Return the names of some subfolders, among them the spellings of `name`.
+
+        One page is read for each beginning of the name. If more entries begin like that, the search
+        goes on with each spelling of the next letter. It gives up after `PAGES_MAX` beginnings.
+        """
+        letters = [*map(_spellings, _letters(name)), _AFTER_NAME]
+        # The stored name may begin with a stray space.
+        waiting = [_Beginning(" ", letter_count=0), _Beginning("", letter_count=0)]
+        names = set[str]()
         for _ in range(PAGES_MAX):
             if not waiting:
                 break
-            start, at = waiting.pop()
-            while at < len(letters) and len(letters[at]) == 1:
-                start, at = start + letters[at][0], at + 1
-            if not self._may_list(prefix := (parent + start).encode()):
+            beginning = waiting.pop().until_next_choice(letters)
+            prefix = (parent + beginning.text).encode()
+            if not self._may_list(prefix):
                 continue
             page = await self._listing.objects(
                 self._bucket.id, prefix=prefix, delimiter=b"/", limit=PAGE_ENTRIES
             )
-            keys = [*page.prefixes, *(each.key for each in page.entries)]
-            paths = (each.decode(errors="replace")[len(parent) :] for each in keys)
-            found.update(each.partition("/")[0] for each in paths if "/" in each)
-            if page.next is not None and at < len(letters):
-                waiting += ((start + each, at + 1) for each in letters[at])
-        return found
+            keys = [*page.prefixes, *(entry.key for entry in page.entries)]
+            names.update(_subfolder_names(parent, keys))
+            if page.next is not None and beginning.letter_count < len(letters):
+                waiting += map(beginning.plus, letters[beginning.letter_count])
+        return names
+
+
+def _subfolder_names(parent: str, keys: Iterable[bytes]) -> Iterator[str]:
+    """Yield the name of the subfolder of `parent` for each key that is in one."""
+    for key in keys:
+        name, slash, _ = key.decode(errors="replace").removeprefix(parent).partition("/")
+        if slash:
+            yield name
+
+
+def _closest_match(name: str, candidates: Iterable[str]) -> str | None:
+    """Return the candidate that looks like `name`, preferring one with the same stray spaces.
+
+    Raises InvalidArgument if several are equally close, because a guess could be the wrong folder.
+    """
+    comparable = _comparable(name)
+    matches = [each for each in candidates if _comparable(each) == comparable]
+    with_same_spaces = [each for each in matches if composed(each) == composed(name)]
+    closest = with_same_spaces or matches
+    if len(closest) > 1:
+        raise InvalidArgument(
+            coded(
+                "folder.ambiguous",
+                "Several folders look like {name}. Choose one from the list, or rename one.",
+                name=trim(name),
+            )
+        )
+    return next(iter(closest), None)
 
 
 def checked_text(path: str) -> str:
@@ -207,5 +297,10 @@ def _letters(name: str) -> list[str]:
 def _spellings(letter: str) -> list[str]:
     """Return the letter composed, decomposed, and with any one of its accents apart."""
     parts = unicodedata.normalize("NFD", letter)
-    partly = (composed(parts[:at] + parts[at + 1 :]) + parts[at] for at in range(1, len(parts)))
-    return sorted({letter, parts, *(each for each in partly if composed(each) == letter)})
+    forms = {letter, parts}
+    for index in range(1, len(parts)):
+        accent = parts[index]
+        form = composed(parts[:index] + parts[index + 1 :]) + accent
+        if composed(form) == letter:  # The order of some accents makes another letter.
+            forms.add(form)
+    return sorted(forms)

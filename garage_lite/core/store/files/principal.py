@@ -48,12 +48,12 @@ class Principal(NamedTuple):
 
     @classmethod
     def of_link(cls, link: ShareLink, client: Client | None) -> Principal:
-        """The caller has checked that the link is valid, and its password."""
+        """Return a link's visitor. The caller has checked the link's validity and its password."""
         return cls(Kind.LINK, client, link=link)
 
     @property
     def author(self) -> str:
-        """Whose changes these are. See core/model/authors.py."""
+        """The author that this principal's changes record. See core/model/authors.py."""
         if self.kind is Kind.KEY:
             return self.id
         if self.kind in (Kind.LINK, Kind.VISITOR):
@@ -61,7 +61,8 @@ class Principal(NamedTuple):
         return authors.of_account(self.id)
 
     def pack(self) -> list[Any]:
-        return [self.kind, self.client and pack(self.client), self.id, self.link]
+        client = None if self.client is None else pack(self.client)
+        return [self.kind, client, self.id, self.link]
 
     @classmethod
     def unpack(cls, data: Any) -> Principal:
@@ -69,4 +70,4 @@ class Principal(NamedTuple):
         kind, client, id_, link = data
         if link is not None:
             raise ValueError("a link is looked up for each request")
-        return cls(Kind(kind), client and unpack(Client, client), id_)
+        return cls(Kind(kind), unpack(Client, client) if client else None, id_)

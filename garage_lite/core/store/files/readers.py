@@ -14,7 +14,9 @@ from typing import Final
 from garage_lite.core.errors import AccessDenied, NotAllowedHere
 from garage_lite.core.model.access.identity import Identity
 from garage_lite.core.model.access.settings import policy_of
+from garage_lite.core.model.access.statements import Statement
 from garage_lite.core.model.access.wildcard import literal_start
+from garage_lite.core.model.accounts import Account
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -56,72 +58,112 @@ def check_readers(
     key: bytes,
     seen_ms: int = NEVER_MS,
 ) -> RestoreWarning | None:
-    """Raise NotAllowedHere if a version must not get this key. Return a warning if it has never
-    left its folder, but a link to that is newer than its loss.
+    """Raise NotAllowedHere if restoring a version under `key` could show it to somebody new.
 
-    `seen_ms` stands in for the time of a loss that a backup has not seen.
+    `key` is `wanted.path`, or another name such as a numbered one. `seen_ms` stands in for the time
+    of a loss that a backup has not seen. Return a warning if the restore is allowed, but a folder
+    link that is newer than the loss will show the version.
     """
-    earlier = wanted.former.path if wanted.former else None
-    if _was_never_current_at(wanted.version, earlier if wanted.is_new_there else wanted.path):
+    # This is the path whose readers have seen the version, or None if it is unknown.
+    seen_at: bytes | None = wanted.path
+    if wanted.is_new_there:
+        seen_at = None if wanted.former is None else wanted.former.path
+
+    if seen_at is not None and _was_never_current_at(wanted.version, seen_at):
         raise NotAllowedHere(_MOVED)
-    if wanted.is_new_there and _gains_readers(store, bucket, version, earlier, key):
+    if wanted.is_new_there and _gains_readers(store, bucket, version, seen_at, key):
         raise NotAllowedHere(_MOVED)
     if key != wanted.path and _gains_readers(store, bucket, version, wanted.path, key):
         raise NotAllowedHere(_NUMBERED)
-    left_ms = wanted.lost_ms or seen_ms
-    if wanted.former is not None and wanted.former.path == wanted.path:
-        left_ms = min(left_ms, wanted.former.until_ms)
+    if key.endswith(b"/"):  # The key only marks a folder.
+        return None
+
     warning = None
-    for principal in _given_since(store, bucket, key, left_ms):
+    for principal in _shared_with_since(store, bucket, key, _left_path_ms(wanted, seen_ms)):
         rights = Rights(store.catalog, store.clock, principal, bucket)
-        if key.endswith(b"/") or not _may_read(rights, key, version):
+        if not _may_read(rights, key, version):
             continue
-        if not _may_read(rights, wanted.version.key, version):
+        reads_where_it_is_now = _may_read(rights, wanted.version.key, version)
+        if not reads_where_it_is_now:
             raise NotAllowedHere(_SHARED_SINCE)
         if principal.kind is Kind.LINK:  # Unlike people, its visitors can't read old versions.
             warning = LINK_WARNING
     return warning
 
 
-def _was_never_current_at(version: VersionEntry, path: bytes | None) -> bool:
-    """Return whether a version came into the folder of a path only below newer content. It seems
-    to have been current there once that content has expired or was deleted permanently."""
-    if path is None or version.is_latest or not version.size:
+def _left_path_ms(wanted: Wanted, seen_ms: int) -> int:
+    """Return when a version stopped being the file at `wanted.path`, by a loss or a rename."""
+    lost_ms = wanted.lost_ms or seen_ms
+    if wanted.former is not None and wanted.former.path == wanted.path:
+        return min(lost_ms, wanted.former.until_ms)
+    return lost_ms
+
+
+def _was_never_current_at(version: VersionEntry, path: bytes) -> bool:
+    """Return whether a version's content has never been a current file in the folder of `path`.
+
+    A rename brings old versions along, below the newer content. Once that content is removed, the
+    dates suggest that they were current in the new folder, whose readers have never seen them.
+    """
+    if version.is_latest or not version.size:  # It is visible already, or has nothing to reveal.
         return False
     paths = all_paths(version)
-    shown = [paths[0], *(new for old, new in pairwise(paths) if not old.was_replaced)]
-    return not any(each.path is None or parent_of(each.path) == parent_of(path) for each in shown)
+    current_at = [paths[0].path]
+    for source, target in pairwise(paths):
+        if not source.was_replaced:
+            current_at.append(target.path)
+    # A path that is no longer known may have been in this folder.
+    return not any(each is None or parent_of(each) == parent_of(path) for each in current_at)
 
 
-def _given_since(store: Store, bucket: Bucket, key: bytes, since_ms: int) -> Iterator[Principal]:
-    """Yield those who may have got their access to a key after that time."""
+def _shared_with_since(
+    store: Store, bucket: Bucket, key: bytes, since_ms: int
+) -> Iterator[Principal]:
+    """Yield the principals who may have got their access to a key only after `since_ms`."""
     if bucket.policy.timestamp_us // 1000 > since_ms:
-        yield Principal(Kind.VISITOR, None)
+        yield Principal(Kind.VISITOR, client=None)
     for link in folder_links_since(store.catalog, bucket.id, since_ms, store.clock.now_ms()):
-        yield Principal.of_link(link, None)
+        yield Principal.of_link(link, client=None)
     for account in store.catalog.accounts():
-        grants = (each for each in account.grants() if each.bucket == bucket.id)
-        dates = [account.given_ms(each) for each in grants if key.startswith(each.folder.encode())]
-        if dates and min(dates) > since_ms:
-            yield Principal.of_user(account.id, None)
+        granted_ms = _first_granted_ms(account, bucket, key)
+        if granted_ms is not None and granted_ms > since_ms:
+            yield Principal.of_user(account.id, client=None)
+
+
+def _first_granted_ms(account: Account, bucket: Bucket, key: bytes) -> int | None:
+    """Return the date of the account's oldest grant that covers a key, if it has one."""
+    dates = [
+        account.given_ms(grant)
+        for grant in account.grants()
+        if grant.bucket == bucket.id and key.startswith(grant.folder.encode())
+    ]
+    return min(dates, default=None)
 
 
 def _gains_readers(
     store: Store, bucket: Bucket, version: ObjectVersion, old: bytes | None, new: bytes
 ) -> bool:
-    """`old` is None if it is unknown."""
+    """Return whether somebody might read a version under `new` who can't under `old`.
+
+    `old` is None if it is unknown. Only those who read the whole bucket then count as its readers.
+    """
     # The principals below have no address, so a Deny with a condition might not show in them.
-    if protects_a_part(store.catalog, bucket, "" if old is None else _common_folder(old, new), old):
+    common_folder = "" if old is None else _common_folder(old, new)
+    if protects_a_part(store.catalog, bucket, common_folder, old):
         return True
+
+    old_key = old or _UNSHARED_KEY
     for principal in _possible_readers(store, bucket):
         rights = Rights(store.catalog, store.clock, principal, bucket)
-        if _may_read(rights, new, version) and not _may_read(rights, old or _UNSHARED_KEY, version):
+        if _may_read(rights, new, version) and not _may_read(rights, old_key, version):
             return True
     return False
 
 
 def _common_folder(old: bytes, new: bytes) -> str:
-    return "".join(commonprefix([old.decode(), new.decode()]).rpartition("/")[:2])
+    """Return the innermost folder that contains both keys."""
+    folder, slash, _ = commonprefix([old.decode(), new.decode()]).rpartition("/")
+    return folder + slash
 
 
 def _may_read(rights: Rights, key: bytes, version: ObjectVersion) -> bool:
@@ -132,25 +174,48 @@ def _may_read(rights: Rights, key: bytes, version: ObjectVersion) -> bool:
 
 
 def _possible_readers(store: Store, bucket: Bucket) -> Iterator[Principal]:
-    yield Principal(Kind.VISITOR, None)
+    yield Principal(Kind.VISITOR, client=None)
     for link in bucket_links(store.catalog, bucket.id, store.clock.now_ms()):
-        yield Principal.of_link(link, None)
+        yield Principal.of_link(link, client=None)
     for account in store.catalog.accounts():
-        yield Principal.of_user(account.id, None)
+        yield Principal.of_user(account.id, client=None)
     for key in store.catalog.access_keys():
-        yield Principal(Kind.KEY, None, key.id)
+        yield Principal(Kind.KEY, client=None, id=key.id)
 
 
 def protects_a_part(
     catalog: CatalogCache, bucket: Bucket, folder: str, key: bytes | None = None
 ) -> bool:
-    """Return whether a file, or the one with this key, could escape a policy by getting another
-    name in this folder."""
-    holders = [Identity(None, each) for each in catalog.accounts()]
-    holders += [Identity(each, None) for each in catalog.access_keys()]
-    statements = [each for holder in holders for each in holder.statements(bucket)]
-    statements += policy.statements if (policy := policy_of(bucket)) else ()
-    limits = (each for each in statements if each.deny != each.not_resource)
-    starts = (literal_start(text) for each in limits for text in each.objects.texts)
-    parts = (each for each in starts if each != folder and each.startswith(folder))
-    return any(key is None or key.startswith(each.encode()) for each in parts)
+    """Return whether a policy withholds only a part of a folder from somebody.
+
+    A file in that part could escape the policy by getting another name in the folder. With `key`,
+    only a part that contains this key counts.
+    """
+    for prefix in _withheld_prefixes(catalog, bucket):
+        is_part_of_folder = prefix != folder and prefix.startswith(folder)
+        contains_key = key is None or key.startswith(prefix.encode())
+        if is_part_of_folder and contains_key:
+            return True
+    return False
+
+
+def _withheld_prefixes(catalog: CatalogCache, bucket: Bucket) -> Iterator[str]:
+    """Yield the start of each pattern in a Deny's Resource or in an Allow's NotResource."""
+    for statement in _all_statements(catalog, bucket):
+        denies_them = statement.deny and not statement.not_resource
+        allows_all_others = not statement.deny and statement.not_resource
+        if denies_them or allows_all_others:
+            yield from map(literal_start, statement.objects.texts)
+
+
+def _all_statements(catalog: CatalogCache, bucket: Bucket) -> list[Statement]:
+    """Return the statements about a bucket in its policy, and in those of all accounts and keys."""
+    statements: list[Statement] = []
+    for account in catalog.accounts():
+        statements += Identity(None, account).statements(bucket)
+    for key in catalog.access_keys():
+        statements += Identity(key, None).statements(bucket)
+    policy = policy_of(bucket)
+    if policy is not None:
+        statements += policy.statements
+    return statements

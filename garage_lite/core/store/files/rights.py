@@ -62,6 +62,8 @@ def not_yours() -> AccessDenied:
 
 
 class Standing(IntEnum):
+    """How close a principal is to being allowed an action. A higher value is closer."""
+
     DENIED = 0
     NOT_ALLOWED = 1
     ALLOWED = 2
@@ -75,41 +77,55 @@ class FileFacts(OperationFacts):
         client: Client | None,
         clock: Clock,
         operation: str,
-        target: tuple[Bucket, bytes, str | None],
-        options: Mapping[str, str | None],
+        bucket: Bucket,
+        key: bytes = b"",
+        version_id: str | None = None,
+        options: Mapping[str, str | None] | None = None,
     ) -> None:
         self.operation = operation
-        self.bucket, self.key, self.version_id = target
-        self.options = options
+        self.bucket = bucket
+        self.key = key
+        self.version_id = version_id
+        self.options = options or {}
         """The values of condition keys that describe the operation, such as `s3:if-none-match`."""
         self.requester: Mapping[str, str] = {}
-        """Those that describe the requester for whom it is being decided."""
-        self._client, self._clock = client, clock
+        """The values of those that describe the requester for whom it is being decided."""
+        self._client = client
+        self._clock = clock
 
     def sent(self, key: str) -> Sequence[str] | None:
-        client, value = self._client, None
-        if key in self.requester or key in self.options:
-            value = self.requester.get(key) or self.options[key]
-        elif client is None:
+        """Return the values of a condition key. They are empty if the request lacks the key, and
+        None if they are unknown because the question is about some later request."""
+        value = None
+        if key in self.requester:
+            value = self.requester[key]
+        elif key in self.options:
+            value = self.options[key]
+        elif self._client is None:
             return None
         elif key in _OF_CLIENT:
-            value = getattr(client, _OF_CLIENT[key])
+            value = getattr(self._client, _OF_CLIENT[key])
         elif key == "aws:securetransport":
-            value = "true" if client.secure else "false"
+            value = "true" if self._client.secure else "false"
         elif key in ("aws:currenttime", "aws:epochtime"):
             value = str(self._clock.now_us() // 1_000_000)
         return () if value is None else (value,)
 
 
 class _Website(Authority):
+    """The rights of a website's visitor, who needs no Allow statement to read a file."""
+
     __slots__ = ()
 
     def grants(self, facts: OperationFacts, action: str) -> bool:
-        is_private = facts.version and facts.version.attributes.get(ACL_ATTRIBUTE) == PRIVATE
+        version = facts.version
+        is_private = version is not None and version.attributes.get(ACL_ATTRIBUTE) == PRIVATE
         return action == GET_OBJECT and not is_private and not blocks(self.bucket, Block.POLICY)
 
 
 class _Link(Authority):
+    """The rights of a link's visitor. Those of the link's account are checked separately."""
+
     __slots__ = ("_link",)
 
     def __init__(self, bucket: Bucket, link: ShareLink) -> None:
@@ -117,15 +133,22 @@ class _Link(Authority):
         self._link = link
 
     def allows(self, facts: OperationFacts, action: str, *, granted: bool = False) -> bool:
-        link = self._link
+        """Allow the link's actions on its files, unless public access is blocked or denied."""
         name = facts.key.decode() if facts.prefix is None else facts.prefix
-        return (
-            self.bucket.id == link.bucket_id
-            and (name == link.key if link.kind == LinkKind.FILE else name.startswith(link.key))
-            and action in LINK_ACTIONS[link.kind]
-            and not blocks(self.bucket, Block.POLICY)
-            and super().allows(facts, action, granted=True)
-        )
+        if not self._covers(name) or action not in LINK_ACTIONS[self._link.kind]:
+            return False
+        if blocks(self.bucket, Block.POLICY):
+            return False
+        return super().allows(facts, action, granted=True)
+
+    def _covers(self, name: str) -> bool:
+        """Return whether a key or a listed prefix is the link's file, or is in its folder."""
+        link = self._link
+        if self.bucket.id != link.bucket_id:
+            return False
+        if link.kind == LinkKind.FILE:
+            return name == link.key
+        return name.startswith(link.key)
 
 
 class Rights:
@@ -138,7 +161,9 @@ class Rights:
     def __init__(
         self, catalog: CatalogCache, clock: Clock, principal: Principal, bucket: Bucket
     ) -> None:
-        self.catalog, self.clock, self.principal = catalog, clock, principal
+        self.catalog = catalog
+        self.clock = clock
+        self.principal = principal
         self._bucket_id = bucket.id
 
     @property
@@ -162,12 +187,13 @@ class Rights:
         options: Mapping[str, str | None] | None = None,
     ) -> FileFacts:
         """Describe an operation of the table of implied actions, for `permits`."""
-        target = self.bucket, key, version_id
-        return FileFacts(self.principal.client, self.clock, operation, target, options or {})
+        client = self.principal.client
+        return FileFacts(client, self.clock, operation, self.bucket, key, version_id, options)
 
     def permits(self, facts: FileFacts) -> bool:
         """Decide an operation. True is not final while `facts.needs_version` is set."""
-        rules = (SOURCE_RULES if facts.is_source else TARGET_RULES)[facts.operation]
+        table = SOURCE_RULES if facts.is_source else TARGET_RULES
+        rules = table[facts.operation]
         return all(each.failed_rule(facts, rules) is None for each in self._authorities(facts))
 
     def require(self, facts: FileFacts) -> None:
@@ -178,9 +204,8 @@ class Rights:
         self, action: str, key: bytes | None = None, version: ObjectVersion | None = None
     ) -> bool:
         """Decide one action on the bucket, or on an object that has the tags of `version`."""
-        return self._allows(
-            self.facts(action.removeprefix("s3:"), key or b"").load(version), action
-        )
+        facts = self.facts(action.removeprefix("s3:"), key or b"").load(version)
+        return self._allows(facts, action)
 
     def standing(self, action: str, key: bytes, version: ObjectVersion) -> Standing:
         """Decide one action on a version, and tell a Deny from a missing Allow."""
@@ -200,23 +225,30 @@ class Rights:
     def may_know_absent(self, key: bytes, operation: str = "GetObject") -> bool:
         """Decide whether a missing file is reported as missing. If not, it is refused like an
         existing one, so that the response does not reveal which names exist."""
-        link, bucket = self.principal.link, self.bucket
+        bucket = self.bucket
+        link = self.principal.link
         if link is not None and link.kind == LinkKind.FILE:
             return key.decode() == link.key
         if self.principal.kind is Kind.VISITOR and bucket.website.value is not None:
-            facts, policy = self.facts(operation, key), binding_policy(bucket, ANONYMOUS_ID)
-            facts.requester = _ANONYMOUS
-            if policy and policy.may_deny(GET_OBJECT, ANONYMOUS_ID, key.decode(), facts.get):
-                return False
-            return self.permits(facts.load(None))
+            return self._website_may_report_absent(key, operation)
+        # As in S3, this takes the right to list the name.
         facts = self.facts(operation).load(None)
         facts.prefix = key.decode()
         return self._allows(facts, LIST_BUCKET)
 
+    def _website_may_report_absent(self, key: bytes, operation: str) -> bool:
+        """Return whether the website would serve a file with this name, whatever its tags."""
+        facts = self.facts(operation, key)
+        facts.requester = _ANONYMOUS
+        policy = binding_policy(facts.bucket, ANONYMOUS_ID)
+        if policy and policy.may_deny(GET_OBJECT, ANONYMOUS_ID, key.decode(), facts.get):
+            return False
+        return self.permits(facts.load(None))
+
     # --- listings
 
     def may_list(self, prefix: bytes, action: str = LIST_BUCKET, *, deep: bool = False) -> bool:
-        """`deep` includes the subfolders."""
+        """Decide a listing of one folder, or with `deep` of all its subfolders too."""
         options = {"s3:delimiter": None if deep else "/"}
         facts = self.facts(_LISTINGS[action], options=options).load(None)
         facts.prefix = prefix.decode()
@@ -232,25 +264,27 @@ class Rights:
     def listable(self, prefix: bytes, action: str = LIST_BUCKET) -> Listable:
         """Return what may be listed at any depth below a prefix. Raises AccessDenied if nothing
         may. The result remembers decisions, so use it for one request or page."""
-        own = map(str.encode, self.folders())
-        if not (found := Listable(prefix, own, lambda folder: self.may_list(folder, action))):
+        granted = map(str.encode, self.folders())
+        listable = Listable(prefix, granted, lambda folder: self.may_list(folder, action))
+        if not listable:
             raise not_yours()
-        return found
+        return listable
 
     def wholly_listable(self, scope: Listable, action: str = LIST_BUCKET) -> list[bytes] | None:
-        """Return prefixes that hold exactly the keys of `scope`, or None if it may have gaps."""
+        """Return prefixes that hold exactly the keys of `scope`, so that no subfolder needs a
+        decision of its own. Return None if some subfolder may be hidden from the principal."""
         is_person = self.principal.kind in (Kind.ADMINISTRATOR, Kind.ACCOUNT)
         if not is_person or self.may_be_denied(action):
             return None
-        prefixes, member = scope.outermost, self._member
-        for each in member.policy(self.bucket).statements if member else ():
-            for test in each.conditions if action in each.actions and not each.deny else ():
-                # Only a pattern that ends with a wildcard holds for all subfolders too.
-                is_deep = test.operator == "StringLike" and all(v[-1:] == "*" for v in test.values)
-                is_partial = test.key == conditions.PREFIX and not is_deep
-                if is_partial and any(test.holds([one.decode()]) for one in prefixes):
-                    return None
-        return prefixes if all(self.may_list(one, action, deep=True) for one in prefixes) else None
+        prefixes = scope.outermost
+        member = self._member
+        if member is not None:
+            statements = member.policy(self.bucket).statements
+            if any(_allows_without_subfolders(each, action, prefixes) for each in statements):
+                return None
+        if not all(self.may_list(prefix, action, deep=True) for prefix in prefixes):
+            return None
+        return prefixes
 
     @property
     def hides_unreadable(self) -> bool:
@@ -258,7 +292,7 @@ class Rights:
         return self.principal.kind is Kind.LINK
 
     def folders(self) -> list[str]:
-        """Return the folders that were given to an account or a key. "" is the whole bucket."""
+        """Return the folders that are granted to an account or a key. "" is the whole bucket."""
         if self.is_administrator:
             return [""]
         if (member := self._member) is None:
@@ -266,18 +300,26 @@ class Rights:
         return sorted({*member.folders(self.bucket), *member.folders_from_bucket(self.bucket)})
 
     def folders_toward_own(self, prefix: bytes) -> list[bytes]:
-        """For a prefix that an account may not list, return the subfolders that lead to its own.
-        Raises AccessDenied if there are none."""
-        own = [each for each in map(str.encode, self.folders()) if each.startswith(prefix)]
-        if not own:
+        """Return the subfolders of a prefix that are granted folders, or lead to one.
+
+        They replace the listing of a prefix that the principal may not list. Raises AccessDenied if
+        no folder at or below the prefix is granted.
+        """
+        granted = [each for each in map(str.encode, self.folders()) if each.startswith(prefix)]
+        if not granted:
             raise not_yours()
-        return sorted({each[: each.index(b"/", len(prefix)) + 1] for each in own if each != prefix})
+        subfolders = set()
+        for folder in granted:
+            if folder != prefix:
+                next_slash = folder.index(b"/", len(prefix))
+                subfolders.add(folder[: next_slash + 1])
+        return sorted(subfolders)
 
     # --- the bucket as a whole
 
     @property
     def sees_bucket(self) -> bool:
-        """Whether something in the bucket was given to an account or a key."""
+        """Whether something in the bucket is granted to an account or a key."""
         if (member := self._member) is None:
             return self.is_administrator
         return member.sees(self.bucket) or bool(member.folders_from_bucket(self.bucket))
@@ -292,11 +334,13 @@ class Rights:
         return any(action in each.covered_actions for each in self._denials())
 
     def _denials(self) -> list[Statement]:
-        statements = () if (member := self._member) is None else member.statements(self.bucket)
-        return [each for each in statements if each.deny]
+        if (member := self._member) is None:
+            return []
+        return [each for each in member.statements(self.bucket) if each.deny]
 
     @property
     def _member(self) -> Identity | None:
+        """The identity of a key, or of an account that is no administrator."""
         if self.principal.kind not in (Kind.ACCOUNT, Kind.KEY) or self.is_administrator:
             return None
         return self.catalog.identity(self.principal.id)
@@ -307,21 +351,26 @@ class Rights:
         return all(each.allows(facts, action) for each in self._authorities(facts))
 
     def _authorities(self, facts: FileFacts) -> Iterator[Authority]:
-        """Yield each requester who must be allowed an operation, and name it in the facts."""
-        (kind, _, id_, link), bucket = self.principal, facts.bucket
+        """Yield each requester who must be allowed an operation. An administrator needs none.
+
+        `facts.requester` describes the one that was yielded last, so ask each before the next.
+        """
+        kind = self.principal.kind
+        link = self.principal.link
+        bucket = facts.bucket
         if kind is Kind.KEY:
             yield self._of_key(facts)
         elif kind is Kind.VISITOR:
             facts.requester = _ANONYMOUS
-            rules = Authority if bucket.website.value is None else _Website
-            yield rules(bucket, ANONYMOUS_ID, binding_policy(bucket, ANONYMOUS_ID))
+            authority = Authority if bucket.website.value is None else _Website
+            yield authority(bucket, ANONYMOUS_ID, binding_policy(bucket, ANONYMOUS_ID))
         elif link is not None:
             facts.requester = _ANONYMOUS
             yield _Link(bucket, link)
             if link.account:
                 yield self._of_account(facts, link.account)
         elif not self.is_administrator:
-            yield self._of_account(facts, id_)
+            yield self._of_account(facts, self.principal.id)
 
     def _of_account(self, facts: FileFacts, account_id: str) -> Authority:
         identity = self.catalog.identity(account_id)
@@ -337,13 +386,28 @@ class Rights:
         return Authority(facts.bucket, key.id, identity.policy(facts.bucket))
 
 
+def _allows_without_subfolders(statement: Statement, action: str, prefixes: list[bytes]) -> bool:
+    """Return whether a statement allows listing one of the prefixes by a condition on `s3:prefix`
+    that its subfolders might fail."""
+    if statement.deny or action not in statement.actions:
+        return False
+    for test in statement.conditions:
+        if test.key != conditions.PREFIX:
+            continue
+        # Only a pattern that ends with a wildcard holds for all subfolders too.
+        if test.operator == "StringLike" and all(value.endswith("*") for value in test.values):
+            continue
+        if any(test.holds([prefix.decode()]) for prefix in prefixes):
+            return True
+    return False
+
+
 def may_create_bucket(catalog: CatalogCache, clock: Clock, member: Principal, name: str) -> bool:
     """Return whether an account that is no administrator may create a bucket with this name."""
     identity = catalog.identity(member.id)
     assert identity.account is not None
-    facts = FileFacts(
-        member.client, clock, "CreateBucket", (Bucket(BucketId(b""), 0), b"", None), {}
-    )
-    facts.load(None).requester = {**conditions.OF_USERS, USERNAME: identity.name}
+    no_bucket = Bucket(BucketId(b""), 0)
+    facts = FileFacts(member.client, clock, "CreateBucket", no_bucket).load(None)
+    facts.requester = {**conditions.OF_USERS, USERNAME: identity.name}
     granted = bool(identity.account.settings.get("creates_buckets"))
     return identity.permits_by_name(CREATE_BUCKET, name, facts.get, granted=granted)

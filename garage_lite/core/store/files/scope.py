@@ -36,6 +36,8 @@ class Store(Protocol):
 
 
 class Scope:
+    """One principal in one bucket."""
+
     def __init__(self, store: Store, principal: Principal, bucket: Bucket) -> None:
         self.store = store
         self.rights = Rights(store.catalog, store.clock, principal, bucket)
@@ -61,9 +63,11 @@ class Scope:
         """
         self.rights.require(facts)
         if facts.needs_version:
-            self.rights.require(facts.load(await self._stored(facts.key, facts.version_id)))
+            version = await self._stored(facts.key, facts.version_id)
+            self.rights.require(facts.load(version))
 
     async def _stored(self, key: bytes, version_id: str | None = None) -> ObjectVersion | None:
+        """Return the current or the named version, if it exists. No right is checked."""
         try:
             return await self.store.objects.head(self.bucket.id, key, version_id)
         except (NoSuchKey, NoSuchVersion):
