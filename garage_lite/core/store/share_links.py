@@ -32,7 +32,7 @@ import hashlib
 import hmac
 import unicodedata
 from base64 import b32encode
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -208,6 +208,14 @@ _Links = list[ShareLink]
 _Revoked = dict[str, int]
 
 
+class _Entries(NamedTuple):
+    """The content of a setting with links."""
+
+    links: _Links
+    revoked: _Revoked
+    """The expiry of each revoked link, by its id."""
+
+
 def _documents(catalog: CatalogCache) -> dict[str, Any]:
     found = catalog.settings(_BASIC) | catalog.settings(_EXTENDED)
     return {name: document for name, document in found.items() if not name.endswith(_MOVED)}
@@ -239,7 +247,9 @@ class ShareLinks:
     `SharedSettings.change`."""
 
     def __init__(self, settings: SharedSettings, catalog: CatalogCache, node: NodeId) -> None:
-        self._settings, self._catalog, self._node = settings, catalog, node.hex()[:16]
+        self._settings = settings
+        self._catalog = catalog
+        self._node = node.hex()[:16]
         self._basic = _BASIC + self._node
         self._lock = catalog.setting_lock(self._basic)
 
@@ -256,7 +266,7 @@ class ShareLinks:
             if may_extend and len(others) < SHARE_LINKS_MAX:
                 names += [f"{_EXTENDED}{self._node}:{page}" for page in range(SHARE_LINK_PAGES)]
             for name in names:
-                links, _ = self._current(self._settings.get(name), now_ms)
+                links = self._needed(self._settings.get(name), now_ms).links
                 if len(encode(0, _encoded(name, [*links, link]))) <= SHARE_LINK_BYTES_MAX:
                     await self._note_dates([link], now_ms)
                     return await self._change(name, now_ms, added=[link])
@@ -324,34 +334,52 @@ class ShareLinks:
         return self._basic if name.startswith(_BASIC) else f"{_EXTENDED}{self._node}:revoked"
 
     async def clean_up(self, members: Collection[NodeId], now_ms: int) -> None:
-        """Remove this node's invalid links, and the expired links of nodes that are not `members`.
-        Nothing is written if there are none."""
-        present = {node.hex()[:16] for node in members}
+        """Remove the links, revocations, moves and dates that no valid link needs any longer.
+
+        A node cleans its own settings, and those of nodes that are no longer `members`. It leaves
+        those of other members alone, because it could undo a change that they are making. Nothing
+        is written if there is nothing to remove.
+        """
+        other_members = {node.hex()[:16] for node in members} - {self._node}
+
+        def cleanable(settings: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+            for name, document in settings.items():
+                if _node_of(name) not in other_members:
+                    yield name, document
+
         async with self._lock:
-            for name, document in _documents(self._catalog).items():
-                if _node_of(name) == self._node:
-                    if _document(name, *self._current(document, now_ms)) != document:
-                        await self._change(name, now_ms)
-                elif _node_of(name) not in present:
-                    ends = [link.expires_ms for link in _decoded(document["links"])]
-                    _, revoked = self._current(document, now_ms)
-                    if not revoked and all(end + _SKEW_MS < now_ms for end in ends):
+            for name, document in cleanable(_documents(self._catalog)):
+                await self._clean_up_links(name, document, now_ms)
+            for prefix in (_MOVES, _DATES, _BASIC):
+                for name, document in cleanable(self._catalog.settings(prefix)):
+                    if self._is_about_gone_links(name, document, now_ms):
                         await self._settings.set(name, None)
-            for name, document in self._catalog.settings(_MOVES).items():
-                if _node_of(name) in present and _node_of(name) != self._node:
-                    continue
-                if self._with_moves(document, {}, now_ms) is None:
-                    await self._settings.set(name, None)
-            for name, dates in self._catalog.settings(_DATES).items():
-                is_others = _node_of(name) in present and _node_of(name) != self._node
-                if not is_others and stored_ids(self._catalog).isdisjoint(dates):
-                    await self._settings.set(name, None)
-            for name, document in self._catalog.settings(_BASIC).items():
-                is_others = _node_of(name) in present and _node_of(name) != self._node
-                if name.endswith(_MOVED) and not is_others:
-                    _, refused = self._current(document, now_ms)
-                    if not refused:
-                        await self._settings.set(name, None)
+
+    async def _clean_up_links(self, name: str, document: Any, now_ms: int) -> None:
+        """Clean one setting with links and revocations, of this node or of a former member.
+
+        A former member's setting is never edited. It is removed as a whole, once its links have
+        expired even by a slow clock and none of its revocations is needed.
+        """
+        needed = self._needed(document, now_ms)
+        if _node_of(name) == self._node:
+            if _document(name, needed.links, needed.revoked) != document:
+                await self._change(name, now_ms)
+            return
+        links = _decoded(document["links"])
+        have_all_expired = all(link.expires_ms + _SKEW_MS < now_ms for link in links)
+        if have_all_expired and not needed.revoked:
+            await self._settings.set(name, None)
+
+    def _is_about_gone_links(self, name: str, document: Any, now_ms: int) -> bool:
+        """Return whether a setting records only the moves or dates of links that are gone."""
+        if name.startswith(_MOVES):
+            return self._with_moves(document, {}, now_ms) is None
+        if name.startswith(_DATES):
+            return stored_ids(self._catalog).isdisjoint(document)
+        if name.endswith(_MOVED):
+            return not self._needed(document, now_ms).revoked
+        return False
 
     async def _change(
         self,
@@ -361,7 +389,7 @@ class ShareLinks:
         ended: Collection[ShareLink] = (),
     ) -> None:
         def changed(document: Any) -> Any:
-            links, revoked = self._current(document, now_ms)
+            links, revoked = self._needed(document, now_ms)
             links += [link for link in added if link not in links]
             for link in ended:
                 if link in links:
@@ -372,10 +400,10 @@ class ShareLinks:
 
         await self._settings.change(name, changed)
 
-    def _current(self, document: Any, now_ms: int) -> tuple[_Links, _Revoked]:
+    def _needed(self, document: Any, now_ms: int) -> _Entries:
         """Return the entries of a document that are still needed."""
         if document is None:
-            return [], {}
+            return _Entries(links=[], revoked={})
         existing = stored_ids(self._catalog) if document["revoked"] else set()
         has_room = len(document["revoked"]) <= _REVOKED_MAX
         revoked = {
@@ -384,7 +412,8 @@ class ShareLinks:
             if name in existing or (has_room and now_ms < until + _SKEW_MS)
         }
         valid = {link.token for link in _valid(self._catalog, document["links"], now_ms)}
-        return [link for link in _decoded(document["links"]) if link.token in valid], revoked
+        links = [link for link in _decoded(document["links"]) if link.token in valid]
+        return _Entries(links, revoked)
 
 
 def _encoded(name: str, links: _Links) -> list[Any]:
