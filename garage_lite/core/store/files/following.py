@@ -8,7 +8,7 @@ nothing can follow, the move itself is the choice. A grant ends only once its fi
     plan     decide for each grant and link whether it follows, ends or stays
     begin    let each following grant hold under both names (moving_grants.py)
              ... the files move ...
-    settle   give the grants and links their final names, by where the files are now
+    finish   give the grants and links their final names, by where the files are now
 
 Every step can be repeated. Until the last one, a grant is still the one under the old name, and a
 link keeps its identity throughout, so no revocation is undone. A link shows one folder only: it
@@ -267,7 +267,7 @@ class Following:
 
     # --- after the files have moved
 
-    async def settle(self, fates: Mapping[str, str], *, is_complete: bool) -> dict[Follower, str]:
+    async def finish(self, fates: Mapping[str, str], *, is_complete: bool) -> dict[Follower, str]:
         """Bring each grant and link to where its files are, and return a Fate or LOWERED for each.
 
         `fates` is the stored plan. `is_complete` says that the move has tried every file.

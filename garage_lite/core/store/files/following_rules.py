@@ -35,8 +35,9 @@ LOWERED: Final = "lowered"
 """The outcome of a grant that has followed with a lower level. It is no Fate, because a job's
 record stores one of those, and version 0.3.0 must be able to read it."""
 
-_CREATED_LATER: Final = ""
-"""In a stored plan, this name stands for all grants and links that are created during the move."""
+UNPLANNED: Final = ""
+"""In a stored plan, this name stands for each grant or link that has no entry, such as one that is
+created during the move."""
 
 
 class Doubt(StrEnum):
@@ -127,12 +128,7 @@ class Plan:
         # Nobody has agreed that a later grant or link opens the files of a merged folder.
         fate_of_later = Fate.STAYS if self.is_merge else Fate.FOLLOWS
         planned = {follower.name: fate for follower, fate in self.fates.items()}
-        return {_CREATED_LATER: fate_of_later, **planned}
-
-
-def nothing_follows() -> dict[str, str]:
-    """Return the stored plan in which every grant and link keeps its old name."""
-    return {_CREATED_LATER: Fate.STAYS}
+        return {UNPLANNED: fate_of_later, **planned}
 
 
 def widens_access(follower: Follower, bucket: BucketId) -> bool:
@@ -240,7 +236,7 @@ def final_fate(
     if follower.name in planned:
         fate = Fate(planned[follower.name])
     elif is_supported:
-        fate = Fate(planned[_CREATED_LATER])
+        fate = Fate(planned[UNPLANNED])
     else:
         return Fate.STAYS
     if fate is Fate.FOLLOWS and is_blocked:

@@ -33,7 +33,8 @@ from garage_lite.core.errors import (
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.files.continuing import StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
-from garage_lite.core.store.files.following import Fate, Follower, Following, Plan, end_moves
+from garage_lite.core.store.files.following import Following, end_moves
+from garage_lite.core.store.files.following_rules import UNPLANNED, Fate, Follower, Plan
 from garage_lite.core.store.files.principal import Kind as PrincipalKind
 from garage_lite.core.store.files.selection import Item, parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
@@ -78,8 +79,6 @@ RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 60.0
 NAMED_MAX: Final = 50
 """Maximum grants and links that a report names."""
-_UNPLANNED: Final = ""
-"""The key in `Record.fates` for all grants and links that have no entry there."""
 
 
 class _Stopped(Exception):
@@ -380,7 +379,7 @@ class Run:
                 # Another node may have finished the move while this one was down. The files and the
                 # new grants under the old name then belong to a later folder of that name.
                 self._is_later_folder = True
-                record.fates[_UNPLANNED] = Fate.STAYS
+                record.fates[UNPLANNED] = Fate.STAYS
         if self._needs_note:
             await self._step(partial(self.notes.write, is_answered=False, must=True))
         if Fate.FOLLOWS in record.fates.values():
@@ -490,12 +489,12 @@ class Run:
             return
         if record.stop is not None and not record.may_have_changed_files:
             # No grant may follow. In a merge, it would open only the destination's other files.
-            record.fates = {_UNPLANNED: Fate.STAYS}
+            record.fates = {UNPLANNED: Fate.STAYS}
         # The phase is saved first, so that no restart moves a later folder with the old name.
         await self._enter(Phase.SETTLING)
         earlier_notes = self._following().notes()
         outcomes = await self._step(
-            lambda: self._following().settle(record.fates, is_complete=record.stop is None)
+            lambda: self._following().finish(record.fates, is_complete=record.stop is None)
         )
         record.access = _not_followed(outcomes)
         if record.may_have_changed_files:
