@@ -62,7 +62,7 @@ RENAMED_FROM: Final = "renamed"
 RENAMED_BY: Final = "renamer"
 """The attribute of a drive's rename. It holds the fields of a `former_names.RenameRecord`."""
 REPLACED_BY_RENAME: Final = "replaced"
-"""The attribute of a version that a rename has made an old one: [the time, the rename's author]."""
+"""The attribute of a version that a rename has made an old one. See `former_names.py`."""
 THUMBNAIL: Final = "thumbnail"
 """The attribute that holds the fields of a version's `Thumbnail`."""
 _THUMBNAIL_BYTES: Final = msgpack.packb(THUMBNAIL)

@@ -17,11 +17,13 @@ from garage_lite.core.model.former_names import (
     FormerPath,
     digest_of,
     former_paths,
+    moved_version,
     path_at,
     renamed_ms,
+    replacing_rename,
 )
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
-from garage_lite.core.model.objects import MOVED, MOVED_VERSION, REPLACED_BY_RENAME, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.system_files import is_temp_file
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import RestorePoint
@@ -59,16 +61,6 @@ class Origin(NamedTuple):
     def is_from(self, point: RestorePoint) -> bool:
         """Return whether this restore, or an earlier run of the same one, has made the copy."""
         return (self.to_ms, self.undone_author) == (point.to_ms, point.author)
-
-
-class MovedVersion(NamedTuple):
-    """What a delete marker says about the version that was moved away from its key."""
-
-    written: Change
-    etag: bytes | None
-
-    def is_same_as(self, entry: VersionEntry | ObjectVersion) -> bool:
-        return entry.mtime_ms == self.written.at_ms and self.etag in (None, entry.etag)
 
 
 def origin_of(entry: VersionEntry) -> Origin | None:
@@ -114,16 +106,9 @@ def identity_of(entry: VersionEntry) -> str:
 
 
 def marks_move_of(marker: ObjectVersion, version: VersionEntry | ObjectVersion) -> bool:
-    moved = moved_version(marker)
-    return moved is not None and moved.is_same_as(version)
-
-
-def moved_version(marker: VersionEntry | ObjectVersion) -> MovedVersion | None:
-    dates = marker.attributes.get(MOVED)
-    if not isinstance(dates, list):
-        return None
-    etag, author = marker.attributes.get(MOVED_VERSION) or (None, None)
-    return MovedVersion(Change(dates[0], author), etag)
+    """Return whether this is the delete marker that a move of this version has left."""
+    moved = moved_version(marker.attributes)
+    return moved is not None and moved.describes(version.mtime_ms, version.etag)
 
 
 class EndReader:
@@ -156,9 +141,9 @@ def _end_of(entry: VersionEntry, above: VersionEntry, end_above: Change | None) 
 
 
 def _written_over(entry: VersionEntry, above: VersionEntry) -> Change:
-    moved = moved_version(above)
-    if moved is not None and not moved.is_same_as(entry):
-        return moved.written
+    moved = moved_version(above.attributes)
+    if moved is not None and not moved.describes(entry.mtime_ms, entry.etag):
+        return Change(moved.mtime_ms, moved.author)
     return Change(above.mtime_ms, author_of(above.attributes), is_deletion=above.is_marker)
 
 
@@ -191,8 +176,7 @@ def _replaced_by_rename(entry: VersionEntry) -> Change | None:
     dated = entry.attributes.entries.get(NONCURRENT_SINCE)
     if dated is None or dated.value is None:
         return None
-    signed = entry.attributes.entries.get(REPLACED_BY_RENAME)
-    if signed is None or signed.value is None or signed.timestamp_us < dated.timestamp_us:
+    rename = replacing_rename(entry.attributes)
+    if rename is None or rename.timestamp < dated.timestamp_us:
         return Change(dated.value, by=None)  # An older release has stored only the date.
-    at_ms, author = signed.value
-    return Change(at_ms, author)
+    return Change(rename.at_ms, rename.author)

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from garage_lite.core.model.authors import NODE, Period, author_of
-from garage_lite.core.model.former_names import FormerPath, former_paths, path_at
+from garage_lite.core.model.former_names import FormerPath, former_paths, moved_version, path_at
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.system_files import (
     is_lock_file,
@@ -35,7 +35,6 @@ from garage_lite.core.store.timeline import (
     Change,
     all_paths,
     content_written,
-    moved_version,
     origin_of,
     saved_ms,
 )
@@ -224,15 +223,20 @@ class _UndoKey(KeyPlanner):
 
     def _consider_marker(self, marker: VersionEntry) -> None:
         """The marker of a moved version stands in for that version."""
-        moved, added = moved_version(marker), self._added
+        moved = moved_version(marker.attributes)
+        added = self._added
         if moved is None:
             return
         move = Change(marker.mtime_ms, author_of(marker.attributes))
         is_own_move = self._undo.includes(move, marker.key)
-        if not is_own_move or moved.written.by == NODE:  # A restored copy has a plan of its own.
+        if not is_own_move or moved.author == NODE:  # A restored copy has a plan of its own.
             self._keep(moved.etag, move.at_ms)
-        if is_own_move and added and not moved.is_same_as(added.version):
-            has_replaced_it = moved.written.at_ms < saved_ms(added.version)
+        if (
+            is_own_move
+            and added
+            and not moved.describes(added.version.mtime_ms, added.version.etag)
+        ):
+            has_replaced_it = moved.mtime_ms < saved_ms(added.version)
             self._added = None if has_replaced_it else added
 
     def _keep(self, etag: bytes | None, until_ms: int) -> None:

@@ -83,10 +83,11 @@ def test_a_version_remembers_the_names_that_it_had_longest():
     for name, until_ms in zip("abcdef", (1000, 1001, 2000, 2002, 3000, 4000), strict=True):
         names = former_names.with_former_name(attributes, name.encode(), until_ms)
         attributes = attributes.set(former_names.FORMER_NAMES, names, until_ms)
-    found = [former_names.name_at(attributes, at).digest for at in (999, 1000, 1001, 2001, 3999)]
+    times = (999, 1000, 1001, 2001, 3999)
+    found = [former_names.path_at(attributes, b"g", at).digest for at in times]
     a, c, f = map(former_names.digest_of, (b"a", b"c", b"f"))
     assert found == [a, "", c, "", f]
-    assert former_names.name_at(attributes, 4000) is None
+    assert former_names.path_at(attributes, b"g", 4000) is None
 
 
 async def as_an_older_release_stored_it(bucket):

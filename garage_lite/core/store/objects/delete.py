@@ -39,14 +39,12 @@ from garage_lite.core.errors import (
     VersioningChanged,
 )
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
-from garage_lite.core.model.authors import author_of, with_writer
+from garage_lite.core.model.authors import with_writer
 from garage_lite.core.model.buckets import Bucket, Versioning
-from garage_lite.core.model.former_names import renamed_ms
+from garage_lite.core.model.former_names import with_moved_version
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import (
     DELETED_BY_JOB,
-    MOVED,
-    MOVED_VERSION,
     ObjectVersion,
     Supersedes,
     VersionKind,
@@ -234,15 +232,12 @@ class _Deletion:
         self, wanted: DeleteKey, stamp: VersionTimestamp, replaces: VersionTimestamp | None = None
     ) -> ObjectVersion:
         attributes = with_writer(LwwMap(), wanted.writer)
-        versioning, moved = self._versioning, wanted.condition and wanted.condition.if_version
+        versioning = self._versioning
+        moved = wanted.condition.if_version if wanted.condition else None
         if wanted.is_move and moved and not moved.null:
             versioning = Versioning.ENABLED  # A null marker would remove an older null version.
         if wanted.is_move and versioning is Versioning.ENABLED:
-            dates = [moved.mtime_ms, renamed_ms(moved.attributes)] if moved else True
-            attributes = attributes.set(MOVED, dates, 0)
-            if moved:
-                described = [moved.etag, author_of(moved.attributes)]
-                attributes = attributes.set(MOVED_VERSION, described, 0)
+            attributes = with_moved_version(attributes, moved)
         elif wanted.job_ms is not None and self._versioning is Versioning.ENABLED:
             attributes = attributes.set(DELETED_BY_JOB, wanted.job_ms, 0)
         marker = ObjectVersion(
