@@ -16,7 +16,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.model.tags import Tag
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
-from garage_lite.core.store.versions import rename
+from garage_lite.core.store.versions import rename_plan
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded
@@ -40,7 +40,7 @@ slow = pytest.mark.tier("slow")
 
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rename, "PAGE_VERSIONS", 2)
+    monkeypatch.setattr(rename_plan, "PAGE_VERSIONS", 2)
 
 
 def on(node: Node, bucket=VERSIONED) -> Histories:

@@ -1,4 +1,4 @@
-"""Stores the copy of one version under its new name. This is the one place that builds its rows.
+"""Stores the copy of one version under its new name, together with its content.
 
 The copy shares the blocks of its origin under a data id of its own, and passes no quota check,
 because the origin is about to be removed. Only SSE-S3 content that cannot be shared is encrypted
@@ -24,10 +24,10 @@ from garage_lite.core.store.objects.reader import read_inline, read_version
 from garage_lite.core.store.objects.sse_c import SseCipher
 from garage_lite.core.store.objects.sse_s3 import begin_encryption
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.table.preconditions import bucket_exists, versioning_known
+from garage_lite.core.table.preconditions import Checks, bucket_exists, versioning_known
 from garage_lite.core.table.schema import Update
 
-Place = Callable[[VersionCommit], Awaitable[ObjectVersion]]
+CommitCopy = Callable[[VersionCommit], Awaitable[ObjectVersion]]
 """Commits a copy, and returns it as it was stored."""
 _ENCRYPTING: Final = b"encrypting"
 """Content that is encrypted again passes through memory, so those copies take turns."""
@@ -59,25 +59,28 @@ class VersionCopy:
         key: bytes,
         origin: ObjectVersion,
         copy: ObjectVersion,
-        place: Place,
+        commit_copy: CommitCopy,
     ) -> None:
         self._storage = storage
         self._bucket = bucket
         self._key = key
         self._origin = origin
         self._copy = copy
-        self._place = place
+        self._commit_copy = commit_copy
 
     async def store(self) -> ObjectVersion:
         """Return the copy once it is durable.
 
-        Raises ContentGone, VersioningChanged, and the errors of `DataWriter` and of `place`.
+        Raises ContentGone, VersioningChanged, and the errors of `DataWriter` and of `commit_copy`.
         """
-        storage, bucket, origin = self._storage, self._bucket.id, self._origin
+        storage = self._storage
+        bucket = self._bucket.id
+        origin = self._origin
         if not origin.has_data:
-            return await self._commit(None)
+            return await self._commit(encryption=None)
         encryption = await shared_encryption(storage, bucket, origin)
-        if encryption is None and origin.meta.encryption is not None:
+        needs_new_key = origin.meta.encryption is not None and encryption is None
+        if needs_new_key:
             async with turn(storage, [_ENCRYPTING]):
                 return await self._encrypt_again()
         if origin.kind is VersionKind.INLINE:
@@ -90,7 +93,13 @@ class VersionCopy:
             return await self._commit(encryption, commit=writer.commit)
 
     async def _encrypt_again(self) -> ObjectVersion:
-        storage, bucket, origin = self._storage, self._bucket.id, self._origin
+        """Decrypt the origin, and store the copy under a new key.
+
+        Raises ContentGone rather than commit a copy that is shorter than its origin.
+        """
+        storage = self._storage
+        bucket = self._bucket.id
+        origin = self._origin
         encryption, key = await begin_encryption(storage, None)
         data = DataId(self._copy.id)
         cipher = SseCipher(encryption, key, data)
@@ -115,15 +124,20 @@ class VersionCopy:
         inline: bytes | None = None,
         commit: CommitFunction | None = None,
     ) -> ObjectVersion:
-        tables, bucket = self._storage.tables, self._bucket
+        """Commit the copy's row, with its inline content or through the writer of its blocks."""
+        tables = self._storage.tables
+        bucket = self._bucket
         copy = self._copy._replace(meta=self._copy.meta._replace(encryption=encryption))
         rows: Sequence[Update] = ()
         if inline is not None:
             rows = [Update(inline_row(bucket.id, copy.id), inline)]
-        checks = (bucket_exists(bucket.id), *([versioning_known(bucket)] if copy.null else ()))
+        checks: Checks = (bucket_exists(bucket.id),)
+        if copy.null:
+            # It removes an older null version, which must stay if versioning is enabled by now.
+            checks = (*checks, versioning_known(bucket))
         prefix = object_prefix(bucket.id, self._key)
         try:
-            return await self._place(
+            return await self._commit_copy(
                 VersionCommit(tables, prefix, copy, lambda stamp: rows, checks, commit)
             )
         except BucketClosing:

@@ -1,4 +1,4 @@
-"""Decides whether a key can be renamed, and which rows its versions get under the new name. Pure.
+"""Defines the request of a rename, and the rows that its versions get under the new name. Pure.
 
 Each version is copied under a new id, newest first. The copies of one rename share the clock value
 and the successor number of their timestamps, and are ordered by their ids:
@@ -22,7 +22,7 @@ from typing import Any, Final, Literal, NamedTuple
 from blake3 import blake3
 
 from garage_lite.core.crdt import Lww, LwwMap
-from garage_lite.core.errors import Conflict
+from garage_lite.core.errors import CallerError, Conflict
 from garage_lite.core.hlc import date_of
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.authors import NODE, with_writer
@@ -32,32 +32,38 @@ from garage_lite.core.model.former_names import (
     FILE_NAMES,
     FORMER_NAMES,
     FORMER_PATHS,
-    FormerName,
     FormerPath,
     RenameRecord,
+    ReplacingRename,
+    name_given_up,
     with_former_name,
     with_former_path,
+    with_replacing_rename,
 )
-from garage_lite.core.model.lifecycle import NONCURRENT_SINCE, rules_for
+from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.retention import LEGAL_HOLD, RELEASED, RETENTION
 from garage_lite.core.model.objects import (
     IMPORTED,
     RENAMED_BY,
     RENAMED_FROM,
-    REPLACED_BY_RENAME,
     THUMBNAIL,
     ObjectVersion,
     Supersedes,
     VersionKind,
 )
-from garage_lite.core.model.rowkeys import VersionTimestamp, object_row
-from garage_lite.core.store.timeline import RESTORED_FROM, marks_move_of
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
+from garage_lite.core.store.timeline import RESTORED_FROM
 
+PAGE_VERSIONS: Final = 32
+"""Older versions that are copied before their origins are removed. Only these and the newest one
+count twice against a quota, and only for that time."""
+ATTEMPTS_MAX: Final = 8
+"""How often a step is tried while other writes interfere with it."""
 _POSITION_BYTES: Final = 4
 TOKEN_BYTES: Final = VERSION_ID_BYTES - _POSITION_BYTES
 _FIRST_POSITION: Final = b"\xff" * _POSITION_BYTES
 BOTTOM: Final = VersionTimestamp(0, 0, VersionId(b"\xff" * VERSION_ID_BYTES))
-"""The timestamp below which the first history is put that goes below all other versions."""
+"""A timestamp below those of all ordinary writes. Histories of deleted keys go below it."""
 _NOT_CARRIED: Final = (IMPORTED, RESTORED_FROM, RENAMED_FROM, FORMER_NAMES, THUMBNAIL, RENAMED_BY)
 """Attributes that are true only under the old name. A copy gets a thumbnail of its own."""
 
@@ -71,7 +77,7 @@ class Obstacle(Enum):
     EXISTS = "exists"
     """An object has the new name."""
     NEWER = "newer"
-    """See `RenameRequest.keeps`."""
+    """`RenameRequest.keeps` forbids replacing what has the new name."""
     LOCKED = "locked"
     """Object Lock protects one of its versions."""
     CUSTOMER_KEY = "customer_key"
@@ -90,24 +96,34 @@ class RenameRefused(Conflict):
         self.obstacle = obstacle
 
 
+class StaleRead(CallerError):
+    """A concurrent write has outdated what a rename has read. The rename handles this itself."""
+
+
+Extent = Literal["all", "undeleted", "current"]
+"""The versions that move: all, those above the first delete marker, or only the current one, which
+a delete marker then replaces."""
+
+
 class Options(NamedTuple):
     """How a drive's rename differs from the console's. See core/store/files/saving.py."""
 
     headers: Headers = ()
-    """The copies get those that they lack."""
-    extent: Literal["all", "undeleted", "current"] = "all"
-    """The versions that move: all, those above the first delete marker, or only the current one,
-    which a delete marker then replaces."""
+    """Headers that are added to each copy that lacks them."""
+    extent: Extent = "all"
     renamed_by: RenameRecord | None = None
     is_old: bool = False
-    """Whether they become old versions of the new name, at their `ReturnPlace`."""
+    """Whether the copies become old versions of the new name (`rename_rules.ReturnPlace`)."""
 
     def headers_for(self, stored: Headers) -> Headers:
-        return (*stored, *(each for each in self.headers if each[0] not in dict(stored)))
+        """Return the headers of a copy whose origin has the headers `stored`."""
+        missing = [(name, value) for name, value in self.headers if name not in dict(stored)]
+        return (*stored, *missing)
 
 
 Keeps = Callable[[ObjectVersion, ObjectVersion], bool]
-"""Given a file and the newest version or delete marker of its new name, forbids replacing that."""
+"""Receives a file, and the current version or delete marker of its new name. It returns True if
+the latter must not be replaced."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +141,19 @@ class RenameRequest:
     author: str = field(default=NODE, kw_only=True)
     """Who renames it. See core/model/authors.py."""
 
+    @property
+    def source_prefix(self) -> bytes:
+        return object_prefix(self.bucket.id, self.source)
+
+    @property
+    def target_prefix(self) -> bytes:
+        return object_prefix(self.bucket.id, self.target)
+
+    @property
+    def has_versioning(self) -> bool:
+        """Whether the bucket's versioning is enabled or suspended."""
+        return self.bucket.versioning.value != Versioning.OFF
+
 
 def visible(alive: Sequence[ObjectVersion]) -> ObjectVersion | None:
     """Return the newest of a key's live versions, unless that is a tombstone."""
@@ -137,52 +166,17 @@ def origin_of(version: ObjectVersion) -> VersionId | None:
     return origin
 
 
-def is_in_the_way(request: RenameRequest, head: ObjectVersion, there: ObjectVersion) -> bool:
-    """Return whether `there`, the newest version of the new name, keeps `head` from getting it.
-
-    Two empty objects that stand for folders are merged.
-    """
-    is_folder = request.target.endswith(b"/") and not (head.size or there.size)
-    return head.has_data and there.has_data and not (request.replace or is_folder)
-
-
-class ReturnPlace:
-    """Finds where a safety copy returns among the live versions of its document.
-
-    That is just above the delete marker that it left. Without one, it is below the later versions.
-    """
-
-    def __init__(self, returning: ObjectVersion, current: ObjectVersion) -> None:
-        self._returning = returning
-        self.below = self._previous = current.timestamp
-        self._has_marker = False
-
-    def add(self, version: ObjectVersion) -> None:
-        """Take the next version, beginning with the current one."""
-        if self._has_marker:
-            return
-        if marks_move_of(version, self._returning):
-            self.below, self._has_marker = self._previous, True
-        elif version.has_data and version.mtime_ms > self._returning.mtime_ms:
-            self.below = min(self.below, version.timestamp)
-        self._previous = min(self._previous, version.timestamp)
-
-
-def expires_old_versions(bucket: Bucket, key: bytes) -> bool:
-    return any("noncurrent_days" in rule for rule in rules_for(bucket.lifecycle.value, key))
-
-
 def superseded_by(
-    bucket: Bucket, head: ObjectVersion, there: Sequence[ObjectVersion]
+    bucket: Bucket, head: ObjectVersion, target_versions: Sequence[ObjectVersion]
 ) -> Supersedes:
-    """Return what the copy of the newest version supersedes among the live versions `there`.
+    """Return what the copy of the newest version supersedes among the new name's live versions.
 
     With suspended versioning, a null version stays one unless that would remove another. All other
     versions of a versioned bucket get an id.
     """
     if bucket.versioning.value == Versioning.OFF:
         return Supersedes.ALL
-    has_null = any(version.null and not version.is_tombstone for version in there)
+    has_null = any(version.null and not version.is_tombstone for version in target_versions)
     stays_null = bucket.versioning.value == Versioning.SUSPENDED and head.null and not has_null
     return Supersedes.NULL if stays_null else Supersedes.NONE
 
@@ -193,7 +187,7 @@ def first_id(token: bytes) -> VersionId:
 
 
 def below(stamp: VersionTimestamp, token: bytes) -> VersionTimestamp:
-    """Return the timestamp of the copy that follows the one at `stamp`."""
+    """Return the timestamp of a copy that is ordered directly below `stamp`."""
     position = int.from_bytes(stamp.id[:_POSITION_BYTES], "big") - 1
     return stamp._replace(id=VersionId(position.to_bytes(_POSITION_BYTES, "big") + token))
 
@@ -207,7 +201,7 @@ def repeatable_token(prefix: bytes, above: VersionTimestamp, version: ObjectVers
 
 
 def is_same_place(one: VersionTimestamp, other: VersionTimestamp) -> bool:
-    """Return whether only their ids order two timestamps."""
+    """Return whether two timestamps differ only in their ids, as the copies of one rename do."""
     return (one.clock, one.successor) == (other.clock, other.successor)
 
 
@@ -217,31 +211,38 @@ def copy_of(
     supersedes: Supersedes,
     request: RenameRequest,
     now_ms: int,
-    now_us: int,
+    attribute_stamp: int,
     *,
     leaves_history: bool = False,
     is_replaced: bool = False,
 ) -> ObjectVersion:
     """Return the row of a version under the new name. Its dates and its lock stay as they are.
 
-    `now_us` dates the attribute that names the origin, which tells a mirror that the key changed.
+    New attributes record its origin and its old name. Their timestamp, `attribute_stamp`,
+    tells a mirror that the key changed. `leaves_history` says that older versions stay behind,
+    and `is_replaced` that this one moves below newer content. A restore needs both facts.
     """
-    attributes = version.attributes
-    if IMPORTED in attributes.entries:
-        attributes = with_writer(attributes, NODE)
-    entries = {
-        name: entry for name, entry in attributes.entries.items() if name not in _NOT_CARRIED
-    }
+    record = request.options.renamed_by
     names = with_former_name(version.attributes, request.source, now_ms)
-    entries[FORMER_NAMES], meta = Lww(now_us, names), version.meta
+    entries = _carried_attributes(version.attributes)
+    entries[FORMER_NAMES] = Lww(attribute_stamp, names)
+    meta = version.meta
     if version.has_data:
-        left = _path_left(request, FormerName(*names[-1]))
-        left = left._replace(left_history=leaves_history, was_replaced=is_replaced)
-        entries[FORMER_PATHS] = Lww(now_us, with_former_path(version.attributes, left))
-    if request.options.renamed_by:
-        entries[RENAMED_BY] = Lww(now_us, list(request.options.renamed_by))
-    if request.options.headers and version.has_data:
+        old_name = name_given_up(version.attributes, request.source, now_ms)
+        old_path = FormerPath(
+            request.source,
+            old_name.since_ms,
+            old_name.until_ms,
+            renamed_by=request.author,
+            to_safety_copy=record is not None and record.may_be_safety_copy,
+            left_history=leaves_history,
+            was_replaced=is_replaced,
+        )
+        entries[FORMER_PATHS] = Lww(attribute_stamp, with_former_path(version.attributes, old_path))
         meta = meta._replace(headers=request.options.headers_for(meta.headers))
+    if record is not None:
+        entries[RENAMED_BY] = Lww(attribute_stamp, list(record))
+    entries[RENAMED_FROM] = Lww(attribute_stamp, version.id)
     return ObjectVersion(
         stamp,
         VersionKind.BLOCKS if version.kind is VersionKind.MULTIPART else version.kind,
@@ -253,20 +254,26 @@ def copy_of(
         order_final=True,
         supersedes=supersedes,
         meta=meta,
-        attributes=LwwMap({**entries, RENAMED_FROM: Lww(now_us, version.id)}),
+        attributes=LwwMap(entries),
     )
 
 
-def _path_left(request: RenameRequest, name: FormerName) -> FormerPath:
-    record = request.options.renamed_by
-    to_safety_copy = record is not None and record.may_be_safety_copy
-    return FormerPath(request.source, name.since_ms, name.until_ms, request.author, to_safety_copy)
+def _carried_attributes(attributes: LwwMap[Any]) -> dict[str, Lww[Any]]:
+    """Return the attributes that a copy takes over from its origin."""
+    if IMPORTED in attributes.entries:
+        # That attribute is not carried, but it implied that the node is the version's author.
+        attributes = with_writer(attributes, NODE)
+    return {name: entry for name, entry in attributes.entries.items() if name not in _NOT_CARRIED}
 
 
 def as_noncurrent(version: ObjectVersion, author: str, stamp: int, now_us: int) -> ObjectVersion:
-    """Return a version that gets a successor now, although that successor has an earlier date."""
+    """Return a version that records that a rename by `author` makes it an old one now.
+
+    The version above it keeps its earlier date. A lifecycle rule would otherwise count from that
+    date, and might remove this version at once.
+    """
     attributes = version.attributes.set(NONCURRENT_SINCE, date_of(stamp, now_us) // 1000, stamp)
-    attributes = attributes.set(REPLACED_BY_RENAME, [now_us // 1000, author], stamp)
+    attributes = with_replacing_rename(attributes, ReplacingRename(now_us // 1000, author, stamp))
     return version._replace(attributes=attributes)
 
 

@@ -34,7 +34,7 @@ from garage_lite.core.store import copy
 from garage_lite.core.store.multipart.service import CreateUploadRequest
 from garage_lite.core.store.restore_checks import RestorePoint, may_be_later
 from garage_lite.core.store.restore_plan import GoingBack, PlanReader
-from garage_lite.core.store.versions import rename
+from garage_lite.core.store.versions import rename_plan
 from garage_lite.core.store.versions.rename_plan import Obstacle, RenameRefused
 from garage_lite.services.transfer.mirror.source import LocalSource
 from tests.core.store.multipart.uploads import WHOLE, complete, put_all
@@ -50,7 +50,7 @@ EXPIRY = [{"id": "bin", "enabled": True, "noncurrent_days": 30}]
 
 @pytest.fixture
 def h(w: World, monkeypatch) -> Histories:
-    monkeypatch.setattr(rename, "PAGE_VERSIONS", 2)
+    monkeypatch.setattr(rename_plan, "PAGE_VERSIONS", 2)
     w.versioning(Versioning.ENABLED)
     return Histories(w.storage, w.bucket)
 
