@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
 from garage_lite.core.store.listing.listable import END, Listable
-from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.versions.deletions import Deletion
 from garage_lite.core.store.versions.scan import START, page_after
@@ -15,7 +15,7 @@ from garage_lite.core.store.versions.scan import START, page_after
 
 class DeletedObject(NamedTuple):
     deletion: Deletion
-    """That of the oldest marker above `version`. A later marker removed nothing."""
+    """The deletion that wrote the oldest marker above `version`. Later markers hid nothing more."""
     version: VersionEntry
     """The newest version that has data."""
     markers: list[str]
@@ -39,40 +39,67 @@ class DeletedPage(NamedTuple):
     next: DeletedPosition | None
 
 
-def _before(bound: bytes) -> DeletedPosition | None:
-    """Return the position of the first key that is not less than `bound`."""
-    if bound == END:
-        return None
-    return DeletedPosition(VersionListMarker(bound[:-1] + bytes([bound[-1] - 1]) + END, None))
-
-
 async def deleted_page(
     listing: Listing, bucket: BucketId, scope: Listable, start: DeletedPosition
 ) -> DeletedPage:
-    """Read one page of the versions in `scope`."""
+    """Read one page of the versions in `scope`, and return the deleted files among them."""
     if start == FIRST and not scope.shows(scope.prefix):
-        return DeletedPage([], 0, _before(scope.first_from(scope.prefix)))
+        return DeletedPage(found=[], read=0, next=_skip_hidden(scope, scope.prefix))
     page = await page_after(listing, bucket, start.marker, scope.prefix, only_deleted=True)
-    found: list[DeletedObject] = []
+    return deleted_in(page, scope, start)
+
+
+def deleted_in(page: VersionPage, scope: Listable, start: DeletedPosition) -> DeletedPage:
+    """Return the deleted files that `scope` shows on a page that was read from `start`."""
+    files: list[DeletedObject] = []
+    keys_read = 0
+    key = start.marker.key
+    deletion = start.deletion  # It is set while the entries of `key` are all delete markers.
     markers: list[str] = []
-    key, deletion, read = start.marker.key, start.deletion, 0
     for entry in page.entries:
-        if not scope.shows(entry.key):
-            key, deletion = entry.key, None
-        elif entry.is_latest or entry.key != key:
-            key, read = entry.key, read + 1
-            deletion = Deletion.of_marker(entry) if entry.is_marker and entry.is_latest else None
-            markers = [entry.version_id]
-        elif deletion is not None and entry.is_marker:
-            deletion = Deletion.of_marker(entry)
-            if markers:
-                markers.append(entry.version_id)
-        elif deletion is not None:
-            found.append(DeletedObject(deletion, entry, markers))
+        begins_key = entry.is_latest or entry.key != key
+        key = entry.key
+        if not scope.shows(key):
             deletion = None
+        elif begins_key:
+            keys_read += 1
+            is_deleted = entry.is_marker and entry.is_latest
+            deletion = Deletion.of_marker(entry) if is_deleted else None
+            markers = [entry.version_id]
+        elif deletion is None:
+            continue  # The file is not deleted, or its newest version has been found.
+        elif entry.is_marker:
+            deletion = Deletion.of_marker(entry)
+            markers.append(entry.version_id)
+        else:
+            began_on_this_page = keys_read > 0
+            files.append(DeletedObject(deletion, entry, markers if began_on_this_page else []))
+            deletion = None
+    return DeletedPage(files, keys_read, _next_position(page, scope, key, deletion))
+
+
+def _next_position(
+    page: VersionPage, scope: Listable, last_key: bytes, deletion: Deletion | None
+) -> DeletedPosition | None:
+    """Return where the search continues after a page, or None at the end.
+
+    `deletion` is set if the page ends among the delete markers that hide `last_key`. Otherwise that
+    key's remaining versions are skipped.
+    """
     if page.next is None:
-        return DeletedPage(found, read, None)
-    if not scope.shows(key):
-        return DeletedPage(found, read, _before(scope.first_from(key)))
-    marker = VersionListMarker(key, None) if deletion is None else page.next
-    return DeletedPage(found, read, DeletedPosition(marker, deletion))
+        return None
+    if not scope.shows(last_key):  # The reader gets the position, so it must name no hidden key.
+        return _skip_hidden(scope, last_key)
+    if deletion is None:
+        return DeletedPosition(VersionListMarker(last_key, None))
+    return DeletedPosition(page.next, deletion)
+
+
+def _skip_hidden(scope: Listable, hidden_key: bytes) -> DeletedPosition | None:
+    """Return the position just before the next key that `scope` may show, or None if none is."""
+    bound = scope.first_from(hidden_key)
+    if bound == END:
+        return None
+    # A listing starts after its marker. No key lies between this marker and the bound.
+    just_before = bound[:-1] + bytes([bound[-1] - 1]) + END
+    return DeletedPosition(VersionListMarker(just_before, None))

@@ -9,17 +9,18 @@ is inferred from the markers:
   no pause between them exceeds `PAUSE_MS_MAX`.
 - The markers of a move are grouped by pauses too, but apart from the others.
 
-A row is the files below one name that one deletion removed. Restoring it brings back exactly those
-that are still deleted. A file that was deleted earlier is in another row, and a file that has been
-written again is in none.
+A row is the files below one name that one deletion sent to the bin. Restoring it brings back
+exactly those that are still deleted. A file that was deleted earlier is in another row, and a file
+that has been written again is in none.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from itertools import groupby
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument
@@ -57,7 +58,7 @@ class Deletion(NamedTuple):
 
     @classmethod
     def parse(cls, text: object) -> Deletion:
-        """Invert `text`. Raises InvalidArgument."""
+        """Return the deletion whose property `text` has this value. Raises InvalidArgument."""
         if not isinstance(text, str) or not re.fullmatch(DELETION_PATTERN, text):
             raise InvalidArgument("`deletion` must be that of a row of the deleted files.")
         cause, first, last = text.split("-")
@@ -68,6 +69,7 @@ class Deletion(NamedTuple):
         return f"{self.cause}-{self.first_ms}-{self.last_ms}"
 
     def includes(self, other: Deletion) -> bool:
+        """Return whether all delete markers of `other` belong to this deletion."""
         is_within = self.first_ms <= other.first_ms and other.last_ms <= self.last_ms
         return is_within and self.cause is other.cause
 
@@ -87,23 +89,42 @@ def joined(rows: Iterable[Row]) -> list[Row]:
     The result does not depend on how the rows were joined before. The browser relies on that to
     join the parts of a folder that took several requests (versions/rows.js).
     """
-    result: list[Row] = []
-    for cause, same in groupby(sorted(rows), lambda row: row[0][0]):
-        pause_ms = cause.pause_ms_max
-        ((_, start_ms, end_ms), path, files, size), *later = same
-        for (_, first_ms, last_ms), other, more_files, more_bytes in later:
-            if first_ms - end_ms > pause_ms:
-                result.append(Row(Deletion(cause, start_ms, end_ms), path, files, size))
-                start_ms, end_ms, path, files, size = first_ms, last_ms, other, 0, 0
-            elif path[-1:] != b"/" or not other.startswith(path):
-                path = _common_folder(path, other)
-            end_ms = last_ms if last_ms > end_ms else end_ms
-            files, size = files + more_files, size + more_bytes
-        result.append(Row(Deletion(cause, start_ms, end_ms), path, files, size))
-    return result
+    return [_merged(group) for group in _grouped_by_deletion(rows)]
+
+
+def _grouped_by_deletion(rows: Iterable[Row]) -> list[list[Row]]:
+    """Sort rows into groups that have one cause, and no pause longer than that cause allows."""
+    groups: list[list[Row]] = []
+    for cause, same_cause in groupby(sorted(rows), attrgetter("deletion.cause")):
+        pause_ms_max = cause.pause_ms_max
+        end_ms: int | None = None
+        for row in same_cause:
+            if end_ms is None or row.deletion.first_ms - end_ms > pause_ms_max:
+                groups.append([])
+                end_ms = row.deletion.last_ms
+            groups[-1].append(row)
+            end_ms = max(end_ms, row.deletion.last_ms)
+    return groups
+
+
+def _merged(rows: Sequence[Row]) -> Row:
+    """Return the one row that stands for the sorted rows of a deletion."""
+    first = rows[0]
+    if len(rows) == 1:
+        return first
+    paths = [row.path for row in rows]
+    last_ms = max([row.deletion.last_ms for row in rows])
+    return Row(
+        first.deletion._replace(last_ms=last_ms),
+        # A folder that holds the first and the last path in sorted order holds all between them.
+        path=_common_folder(min(paths), max(paths)),
+        files=sum([row.files for row in rows]),
+        size=sum([row.size for row in rows]),
+    )
 
 
 def _common_folder(one: bytes, other: bytes) -> bytes:
+    """Return the deepest folder that holds both paths. The top of the bucket is empty."""
     end = one.rfind(b"/") + 1
     while not other.startswith(one[:end]):
         end = one.rfind(b"/", 0, end - 1) + 1
@@ -119,16 +140,18 @@ class RowSet:
             self._deletions.setdefault(path, []).append(deletion)
 
     def covers(self, key: bytes, deletion: Deletion) -> bool:
-        """Return whether a deleted file belongs to one of the rows."""
-        paths = [key, *(key[: slash.end()] for slash in re.finditer(b"/", key))]
-        return any(
-            each.includes(deletion) for path in paths for each in self._deletions.get(path, ())
-        )
+        """Return whether a row names this file or a folder above it, and includes its deletion."""
+        folders = [key[: slash.end()] for slash in re.finditer(b"/", key)]
+        for path in [key, *folders]:
+            for named in self._deletions.get(path, ()):
+                if named.includes(deletion):
+                    return True
+        return False
 
     def prefixes(self) -> list[bytes]:
-        """Return sorted, disjoint prefixes below which all their files are."""
-        found: list[bytes] = []
+        """Return sorted, disjoint prefixes below which all files of the rows are."""
+        outermost: list[bytes] = []
         for path in sorted(self._deletions):
-            if not found or not path.startswith(found[-1]):
-                found.append(path)
-        return found
+            if not outermost or not path.startswith(outermost[-1]):
+                outermost.append(path)
+        return outermost

@@ -1,17 +1,21 @@
-"""Empties a bucket in steps: first its unfinished uploads, then old versions, then current ones.
+"""Empties a bucket, its bin or its history, in steps.
 
-In this order, an interruption never makes an overwritten or deleted version current again. Locks
-are never bypassed. A delete marker stays while it hides a version that could not be removed.
-Emptying only the bin takes the same steps, but removes a version only while its file is deleted.
-A file that was written or deleted after the confirmation keeps all its versions.
+It removes versions permanently, because their owner has chosen an `Extent` and confirmed it. These
+rules keep it from removing more:
+
+- A file that a step finds written or deleted after the confirmation keeps its remaining versions.
+- Unfinished uploads go first, then old versions, then current ones. In this order, an interruption
+  never makes an overwritten or deleted version current again.
+- Locks are never bypassed. A delete marker stays while it hides a version that was not removed.
+- Emptying only the bin removes a version only on the condition that its file is still deleted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
@@ -37,7 +41,7 @@ STEP_UPLOADS: Final = 32
 EXAMPLES_MAX: Final = 10
 """Maximum kept versions that a report names."""
 Extent = Literal["all", "bin", "history"]
-"""The history is the bin and the old versions of the other files."""
+"""What is removed: everything, the deleted files, or those and the old versions of other files."""
 
 
 class Phase(StrEnum):
@@ -51,6 +55,11 @@ class EmptyingPosition(NamedTuple):
     marker: VersionListMarker = START
 
 
+class KeptVersion(NamedTuple):
+    entry: VersionEntry
+    reason: str
+
+
 @dataclass(slots=True)
 class EmptyingReport:
     versions: int = 0
@@ -60,35 +69,137 @@ class EmptyingReport:
     kept: int = 0
     """Versions whose removal was refused."""
     kept_size: int = 0
-    examples: list[tuple[VersionEntry, str]] = field(default_factory=list)
-    """Some of the kept versions, each with the reason."""
+    examples: list[KeptVersion] = field(default_factory=list)
 
-    def add(self, entry: VersionEntry, refusal: CallerError | None) -> None:
-        if refusal is not None:
-            self.kept += 1
-            self.kept_size += entry.size
-            if len(self.examples) < EXAMPLES_MAX:
-                self.examples.append((entry, refusal.message))
-        elif entry.is_marker:
+    def add_kept(self, entry: VersionEntry, refusal: CallerError) -> None:
+        self.kept += 1
+        self.kept_size += entry.size
+        if len(self.examples) < EXAMPLES_MAX:
+            self.examples.append(KeptVersion(entry, refusal.message))
+
+    def add_removed(self, entry: VersionEntry) -> None:
+        if entry.is_marker:
             self.delete_markers += 1
         else:
             self.versions += 1
             self.size += entry.size
 
 
-def plan_current(page: VersionPage) -> tuple[list[VersionEntry], VersionListMarker | None]:
-    """Return the current versions of a page that are to be removed, and the start of the next page.
+class Verdict(Enum):
+    """What happens to one version or delete marker."""
 
-    A delete marker at the end of the page is left to the next one, which shows what it hides.
+    REMOVE = auto()
+    NOT_CHOSEN = auto()
+    """It stays, because it is outside the extent."""
+    CHANGED_LATER = auto()
+    """It stays, because its file was written or deleted after the confirmation."""
+
+
+class Removals(NamedTuple):
+    """The decision about one page."""
+
+    to_remove: list[VersionEntry]
+    to_report: list[VersionEntry]
+    """Versions with data that stay because their file changed after the confirmation."""
+
+
+class PagePlanner:
+    """Decides what to remove from one page of versions. It does no I/O."""
+
+    def __init__(
+        self,
+        listed: Sequence[VersionEntry],
+        extent: Extent,
+        is_after_confirmation: Callable[[VersionEntry], bool],
+    ) -> None:
+        """`listed` has the page's entries, and the newest two entries of each of its keys."""
+        self._extent = extent
+        self._is_after_confirmation = is_after_confirmation
+        self._current = {entry.key: entry for entry in listed if entry.is_latest}
+        self._in_bin = {
+            entry.key: entry
+            for above, entry in pairwise(listed)
+            if above.is_marker and above is self._current.get(entry.key)
+        }
+        """For each deleted file, the entry directly below its current delete marker."""
+
+    def verdict(self, entry: VersionEntry) -> Verdict:
+        """Decide whether the owner's choice and confirmation cover an entry."""
+        current = self._current.get(entry.key)
+        if current is None:  # The key has been removed since the page was read.
+            return Verdict.NOT_CHOSEN
+        if self._extent == "bin" and not current.is_marker:
+            return Verdict.NOT_CHOSEN
+        if self._extent == "history" and entry.is_latest and not entry.is_marker:
+            return Verdict.NOT_CHOSEN
+        # Both are checked, because a rename can put a version below one that has not changed.
+        if self._is_after_confirmation(current) or self._is_after_confirmation(entry):
+            return Verdict.CHANGED_LATER
+        return Verdict.REMOVE
+
+    def plan_old(self, entries: Sequence[VersionEntry]) -> Removals:
+        """Decide about the old versions and old delete markers among these entries.
+
+        The newest version of a deleted file is not reported here, because `plan_current` does that.
+        """
+        removals = self._plan([entry for entry in entries if not entry.is_latest])
+        to_report = [entry for entry in removals.to_report if entry != self._in_bin.get(entry.key)]
+        return Removals(removals.to_remove, to_report)
+
+    def plan_current(self, entries: Sequence[VersionEntry]) -> Removals:
+        """Decide about the current versions and current delete markers among these entries.
+
+        A delete marker above another entry stays, since removing it could bring a file back. Files
+        that were deleted after the confirmation are reported in this last phase, because it also
+        meets those that were deleted during the previous one.
+        """
+        keys_with_old_entries = {entry.key for entry in entries if not entry.is_latest}
+        candidates = []
+        for entry in entries:
+            hides_entry = entry.is_marker and entry.key in keys_with_old_entries
+            if entry.is_latest and not hides_entry:
+                candidates.append(entry)
+        removals = self._plan(candidates)
+        deleted_later = self._plan(list(self._in_bin.values())).to_report
+        return Removals(removals.to_remove, removals.to_report + deleted_later)
+
+    def _plan(self, entries: Sequence[VersionEntry]) -> Removals:
+        """Sort entries by their verdicts. A delete marker that stays is not reported."""
+        removals = Removals(to_remove=[], to_report=[])
+        for entry in entries:
+            verdict = self.verdict(entry)
+            if verdict is Verdict.REMOVE:
+                removals.to_remove.append(entry)
+            elif verdict is Verdict.CHANGED_LATER and not entry.is_marker:
+                removals.to_report.append(entry)
+        return removals
+
+
+def page_for_current_phase(page: VersionPage) -> VersionPage:
+    """Return the part of a page whose current entries can be decided. It continues at the next key.
+
+    A current delete marker at the end is left to the next page, which shows what it hides.
     """
-    entries, following = page.entries, None
-    if page.next is not None:
-        if entries[-1].is_marker and entries[-1].is_latest:
-            entries = entries[:-1]
-        following = VersionListMarker(entries[-1].key, None)
-    has_older = {entry.key for entry in entries if not entry.is_latest}
-    current = (entry for entry in entries if entry.is_latest)
-    return [one for one in current if not (one.is_marker and one.key in has_older)], following
+    if page.next is None:
+        return page
+    entries = page.entries
+    if entries[-1].is_marker and entries[-1].is_latest:
+        entries = entries[:-1]
+    return VersionPage(entries, next=VersionListMarker(entries[-1].key, None))
+
+
+def removal_request(entry: VersionEntry, extent: Extent, bucket: Bucket) -> DeleteKey:
+    """Return the request that removes an entry.
+
+    It requires that the key has no current file in two cases. A file may have left the bin since it
+    was listed. And unless versioning is enabled, a new file may have taken over the id "null" from
+    an old version.
+    """
+    is_enabled = bucket.versioning.value == Versioning.ENABLED
+    id_may_be_reused = entry.version_id == NULL_VERSION_ID and not is_enabled
+    if extent == "bin" or (extent == "history" and id_may_be_reused):
+        return DeleteKey(entry.key, entry.version_id, WriteCondition(if_none_match=ANY))
+    return DeleteKey(entry.key, entry.version_id)
 
 
 class Emptying:
@@ -104,9 +215,14 @@ class Emptying:
         bucket: Bucket,
         confirmed: Confirmation,
     ) -> None:
-        self._listing, self._objects, self._uploads = listing, objects, uploads
-        self._catalog, self._buckets, self._bucket = catalog, buckets, bucket
-        self._confirmed, self.report = confirmed, EmptyingReport()
+        self._catalog = catalog
+        self._buckets = buckets
+        self._listing = listing
+        self._objects = objects
+        self._uploads = uploads
+        self._bucket = bucket
+        self._confirmed = confirmed
+        self.report = EmptyingReport()
 
     async def step(self, at: EmptyingPosition, extent: Extent = "all") -> EmptyingPosition | None:
         """Do one step. Return the next position, or None at the end of the bucket."""
@@ -115,38 +231,32 @@ class Emptying:
                 return at
             is_versioned = self._bucket.versioning.value != Versioning.OFF
             return EmptyingPosition(Phase.OLD if is_versioned else Phase.CURRENT)
+
         page = await page_after(self._listing, self._bucket.id, at.marker, limit=STEP_VERSIONS)
+        planner = await self._planner_for(page.entries, extent)
         if at.phase is Phase.OLD:
-            old = [entry for entry in page.entries if not entry.is_latest]
-            await self._remove(await self._covered(old, page, extent, at.phase), extent)
-            return at._replace(marker=page.next) if page.next else EmptyingPosition(Phase.CURRENT)
-        current, following = plan_current(page)
-        current = [one for one in current if one.is_marker or extent == "all"]
-        await self._remove(await self._covered(current, page, extent, at.phase), extent)
-        return None if following is None else at._replace(marker=following)
+            await self._carry_out(planner.plan_old(page.entries), extent)
+            if page.next is None:
+                return EmptyingPosition(Phase.CURRENT)
+        else:
+            page = page_for_current_phase(page)
+            await self._carry_out(planner.plan_current(page.entries), extent)
+            if page.next is None:
+                return None
+        return EmptyingPosition(at.phase, page.next)
 
-    async def _covered(
-        self, entries: Sequence[VersionEntry], page: VersionPage, extent: Extent, phase: Phase
-    ) -> list[VersionEntry]:
-        """Return the entries that the confirmation covers, and report those that it does not.
+    async def _planner_for(self, entries: list[VersionEntry], extent: Extent) -> PagePlanner:
+        """Return the planner of a page.
 
-        The last phase reports the deleted files themselves, because it meets more of them.
+        If the page's first key began on an earlier one, its newest entries are read again. They
+        show whether the file is deleted, and whether it has changed since the confirmation.
         """
-        known, clock, found = page.entries, self._objects.storage.clock, []
-        if known and not known[0].is_latest:  # Its key began on an earlier page.
-            top = await page_after(self._listing, self._bucket.id, START, known[0].key, 2)
-            known = top.entries + known
-        heads = {each.key: each for each in known if each.is_latest}
-        files = {b.key: b for a, b in pairwise(known) if a.is_marker and a is heads.get(b.key)}
-        for entry in [*entries, *(files.values() if phase is Phase.CURRENT else ())]:
-            head, is_file = heads.get(entry.key), files.get(entry.key) == entry
-            if head is None or (extent == "bin" and not head.is_marker):
-                continue
-            if not any(self._confirmed.is_recent(each, clock) for each in (head, entry)):
-                found += [entry] if phase is Phase.OLD or not is_file else []
-            elif not (entry.is_marker or (is_file and phase is Phase.OLD)):
-                self.report.add(entry, CallerError(LATER))
-        return found
+        if entries and not entries[0].is_latest:
+            key = entries[0].key
+            newest = await page_after(self._listing, self._bucket.id, START, prefix=key, limit=2)
+            entries = newest.entries + entries
+        clock = self._objects.storage.clock
+        return PagePlanner(entries, extent, lambda entry: self._confirmed.is_recent(entry, clock))
 
     async def _abort_uploads(self) -> bool:
         """Abort a page of uploads, and return whether another page is worth reading."""
@@ -157,24 +267,24 @@ class Emptying:
                 return True
             return False
 
-        found = await self._buckets.first_uploads(self._bucket.id, STEP_UPLOADS)
-        aborted = sum([done async for done in map_bounded(abort, found)])
-        self.report.uploads += aborted
-        return len(found) == STEP_UPLOADS and aborted > 0
+        uploads = await self._buckets.first_uploads(self._bucket.id, STEP_UPLOADS)
+        outcomes = [was_aborted async for was_aborted in map_bounded(abort, uploads)]
+        self.report.uploads += outcomes.count(True)
+        return len(uploads) == STEP_UPLOADS and any(outcomes)
 
-    def _deletion(self, entry: VersionEntry, extent: Extent) -> DeleteKey:
-        """Unless versioning is enabled, a new file may have taken over the id "null" by now."""
-        is_enabled = self._bucket.versioning.value == Versioning.ENABLED
-        is_old = extent == "history" and (is_enabled or entry.version_id != NULL_VERSION_ID)
-        condition = None if is_old or extent == "all" else WriteCondition(if_none_match=ANY)
-        return DeleteKey(entry.key, entry.version_id, condition)
-
-    async def _remove(self, entries: Sequence[VersionEntry], extent: Extent) -> None:
-        if not entries:
+    async def _carry_out(self, removals: Removals, extent: Extent) -> None:
+        """Remove the chosen entries under the bucket's present settings, and report the results."""
+        for entry in removals.to_report:
+            self.report.add_kept(entry, CallerError(LATER))
+        if not removals.to_remove:
             return
         self._bucket = await self._catalog.confirmed_bucket(self._bucket.id)
-        wanted = [self._deletion(entry, extent) for entry in entries]
-        results = await self._objects.delete_many(self._bucket, wanted)
-        for entry, result in zip(entries, results, strict=True):
-            if not isinstance(result, PreconditionFailed):  # Its file is not in the bin.
-                self.report.add(entry, result if isinstance(result, CallerError) else None)
+        requests = [removal_request(entry, extent, self._bucket) for entry in removals.to_remove]
+        results = await self._objects.delete_many(self._bucket, requests)
+        for entry, result in zip(removals.to_remove, results, strict=True):
+            if isinstance(result, PreconditionFailed):
+                continue  # Its file is not in the bin.
+            if isinstance(result, CallerError):
+                self.report.add_kept(entry, result)
+            else:
+                self.report.add_removed(entry)

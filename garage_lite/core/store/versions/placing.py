@@ -1,4 +1,8 @@
-"""Reads what has the path of a wanted version, and finds the key under which it comes back."""
+"""Finds the key under which a restore brings a version back. It reads, and writes nothing.
+
+`core/store/restore_plan.py` decides whether the version may replace the file that has its path.
+Otherwise it gets a numbered name, such as `report (2).odt`.
+"""
 
 from __future__ import annotations
 
@@ -45,49 +49,58 @@ class Place(NamedTuple):
 
 
 class Placer:
+    """Finds the keys for the versions of one restore."""
+
     def __init__(self, objects: Objects, rules: Rules) -> None:
-        self._objects, self.rules = objects, rules
+        self._objects = objects
+        self.rules = rules
 
     def holding(self, bucket: Bucket, path: bytes) -> AbstractAsyncContextManager[None]:
-        """Keep other versions from taking this path or its numbered names, until one is written."""
-        return turn(self._objects.storage, [b"restore" + bucket.id + _NUMBERS.sub(b"", path)])
+        """Return a lock on a path and its numbered names, among the restores of this node.
+
+        The caller holds it from `find` until it has written, so that no two versions get one name.
+        """
+        unnumbered = _NUMBERS.sub(b"", path)
+        return turn(self._objects.storage, [b"restore" + bucket.id + unnumbered])
 
     async def find(
         self, bucket: Bucket, wanted: Wanted, source: ObjectVersion, *, is_taken: bool = False
     ) -> Place:
-        """`is_taken` says that the path has gone to another version, which a preview can't see.
+        """Return under which key a version comes back, and whether it replaces a file there.
 
-        Raises NotAllowedHere.
+        `source` is the wanted version's row. `is_taken` says that this restore gives the path to
+        another version, which a preview can't read because it writes nothing. Raises NotAllowedHere
+        if no name is free.
         """
         newest = await self._objects.newest(bucket.id, wanted.path)
         if newest is None or not newest.has_data:
-            found = placement_if_free(wanted, newest)
+            decision = placement_if_free(wanted, newest)
         else:
-            found = placement(wanted, self._occupant(bucket, wanted, source, newest), self.rules)
-        if is_taken and found is not Placement.IS_BACK:
-            found = placement_if_taken(wanted)
-        if found is Placement.BESIDE:
+            occupant = Occupant(
+                version_entry(wanted.path, newest, is_latest=True),
+                has_same_content(newest, source),
+                is_equivalent(bucket, newest, source),
+            )
+            decision = placement(wanted, occupant, self.rules)
+        if is_taken and decision is not Placement.IS_BACK:
+            decision = placement_if_taken(wanted)
+        if decision is Placement.BESIDE:
             return await self._beside(bucket, wanted, source)
-        return Place(found, wanted.path, newest)
-
-    def _occupant(
-        self, bucket: Bucket, wanted: Wanted, source: ObjectVersion, newest: ObjectVersion
-    ) -> Occupant:
-        there = version_entry(wanted.path, newest, is_latest=True)
-        return Occupant(
-            there,
-            has_same_content(newest, source),
-            is_equivalent(bucket, newest, source),
-        )
+        return Place(decision, wanted.path, newest)
 
     async def _beside(self, bucket: Bucket, wanted: Wanted, source: ObjectVersion) -> Place:
-        """A deleted file keeps its name, so that it stays in the bin."""
+        """Return the first numbered name that is unused, or that has the wanted content already.
+
+        The name of a deleted file is skipped, so that this file stays in the bin.
+        """
         for name in numbered_names(wanted.path):
             newest = await self._objects.newest(bucket.id, name)
             if newest is None:
                 return Place(Placement.BESIDE, name, None)
             if newest.has_data and has_same_content(newest, source):
-                there = version_entry(name, newest, is_latest=True)
-                needs_copy = would_go_to_bin(wanted, there, self.rules)
-                return Place(Placement.BESIDE if needs_copy else Placement.IS_BACK, name, newest)
+                # A file that this restore is going to delete can't stand in for the wanted one.
+                occupant = version_entry(name, newest, is_latest=True)
+                if would_go_to_bin(wanted, occupant, self.rules):
+                    return Place(Placement.BESIDE, name, newest)
+                return Place(Placement.IS_BACK, name, newest)
         raise NotAllowedHere(_NO_NAME)

@@ -1,4 +1,9 @@
-"""Makes an earlier version of one key current again. No version that has data is removed."""
+"""Makes an earlier version of one key current again.
+
+On the choice of whoever restores a file, it removes delete markers, or writes a copy above the
+current version. No version that has data is removed: a copy requires enabled versioning, so the
+file that it replaces stays as an old version. The callers check the rights.
+"""
 
 from __future__ import annotations
 
@@ -13,9 +18,10 @@ from garage_lite.core.model.file_dates import with_file_date
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.store.copy import Copies, CopyRequest, CopySource
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_checks import check_versioning
 from garage_lite.core.store.restore_plan import restored_acl
@@ -33,6 +39,7 @@ NO_ROOM: Final = coded(
 
 
 def check_copyable(source: ObjectVersion) -> None:
+    """Raise NotAllowedHere if the node lacks the key with which to read a version."""
     if source.meta.needs_customer_key:
         raise NotAllowedHere(
             f"Version {source.version_id} is encrypted with a customer key (SSE-C)."
@@ -53,8 +60,9 @@ async def copy_to_current(
 ) -> None:
     """Make a copy of a version current, with its headers, tags, ACL and encryption.
 
-    With `is_original`, the copy shows the file's date. Then, and where locks may keep the owner
-    from freeing space, it may take the bucket to QUOTA_FACTOR times its quota.
+    The copy gets the name `target`, or else `key`. `is_original` says that it brings back a lost or
+    damaged file, so it shows that file's date. Such a copy may take the bucket to QUOTA_FACTOR
+    times its quota. So may any copy where locks can keep the owner from freeing space.
     """
     target = target or key
     may_exceed_quota = is_original or may_hold_locks(bucket)
@@ -85,15 +93,21 @@ async def copy_to_current(
             raise QuotaExceeded(NO_ROOM) from error
         raise
     if copy.etag_text != source.etag_text:
-        place = bucket.id, target, copy.version_id
-        await objects.set_attribute(*place, RESTORED_FROM, source.timestamp.text)
+        # A repeated restore can't recognize this copy by its ETag, so the copy names its source.
+        await objects.set_attribute(
+            bucket.id, target, copy.version_id, RESTORED_FROM, source.timestamp.text
+        )
 
 
 def marker_removal(key: bytes, version_id: str) -> DeleteKey:
-    """Return the deletion of a delete marker. While versioning is suspended, a new file takes over
-    the id "null", and the deletion then fails with PreconditionFailed."""
-    is_reused = version_id == NULL_VERSION_ID
-    return DeleteKey(key, version_id, WriteCondition(if_none_match="*") if is_reused else None)
+    """Return the request that removes a delete marker.
+
+    While versioning is suspended, a new file takes over the id "null". The request then fails with
+    PreconditionFailed, and does not remove that file.
+    """
+    if version_id == NULL_VERSION_ID:
+        return DeleteKey(key, version_id, WriteCondition(if_none_match=ANY))
+    return DeleteKey(key, version_id)
 
 
 async def undelete(listing: Listing, objects: Objects, bucket: Bucket, key: bytes) -> bool:
@@ -102,21 +116,37 @@ async def undelete(listing: Listing, objects: Objects, bucket: Bucket, key: byte
     Return False, and change nothing, if the key is not deleted or has no version with data.
     """
     page = await page_after(listing, bucket.id, START, key)
-    if not page.entries or page.entries[0].key != key or not page.entries[0].is_marker:
-        return False
-    last = page
-    while all(entry.key == key and entry.is_marker for entry in last.entries) and last.next:
-        last = await page_after(listing, bucket.id, last.next, key)
-    if not any(entry.key == key and not entry.is_marker for entry in last.entries):
+    if not await _is_in_bin(listing, bucket, key, page):
         return False
     while True:
-        markers = list(takewhile(lambda entry: entry.key == key and entry.is_marker, page.entries))
-        wanted = [marker_removal(key, marker.version_id) for marker in markers]
-        for result in await objects.delete_many(bucket, wanted):
+        removals = [marker_removal(key, each.version_id) for each in _leading_markers(page, key)]
+        for result in await objects.delete_many(bucket, removals):
             if isinstance(result, PreconditionFailed):
-                return False
+                return False  # A new file has been written under the key meanwhile.
             if isinstance(result, CallerError):
                 raise result
-        if len(markers) < len(page.entries) or page.next is None:
+        following = _markers_continue_at(page, key)
+        if following is None:
             return True
-        page = await page_after(listing, bucket.id, page.next, key)
+        page = await page_after(listing, bucket.id, following, key)
+
+
+async def _is_in_bin(listing: Listing, bucket: Bucket, key: bytes, first_page: VersionPage) -> bool:
+    """Return whether a key is deleted, and has a version with data below its delete markers."""
+    if not _leading_markers(first_page, key):
+        return False
+    page = first_page
+    while following := _markers_continue_at(page, key):
+        page = await page_after(listing, bucket.id, following, key)
+    return any(entry.key == key and not entry.is_marker for entry in page.entries)
+
+
+def _leading_markers(page: VersionPage, key: bytes) -> list[VersionEntry]:
+    """Return the key's delete markers at the start of a page, which may also list longer keys."""
+    return list(takewhile(lambda entry: entry.key == key and entry.is_marker, page.entries))
+
+
+def _markers_continue_at(page: VersionPage, key: bytes) -> VersionListMarker | None:
+    """Return the start of the next page if this one has nothing but the key's delete markers."""
+    has_only_markers = len(_leading_markers(page, key)) == len(page.entries)
+    return page.next if has_only_markers else None

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.ids import BucketId
-from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.table.file_index import Usage
 
@@ -26,7 +26,8 @@ async def page_after(
     *,
     only_deleted: bool = False,
 ) -> VersionPage:
-    await asyncio.sleep(0)  # The reads of a single node may never wait.
+    """Return the next page of the versions and delete markers whose keys begin with `prefix`."""
+    await asyncio.sleep(0)  # Let other tasks run: a single node's reads may not wait.
     return await listing.versions(
         bucket,
         prefix=prefix,
@@ -37,37 +38,54 @@ async def page_after(
     )
 
 
+class Measured(NamedTuple):
+    usage: Usage
+    next: VersionListMarker | None
+    """Where to continue, or None at the end."""
+    is_deleted: bool
+    """Whether only delete markers of the key at that position have been seen."""
+
+
 async def measure(
     listing: Listing,
     bucket: BucketId,
     start: VersionListMarker,
     is_deleted: bool,
     prefix: bytes = b"",
-) -> tuple[Usage, VersionListMarker | None, bool]:
-    """Count the next versions. Return their totals, and where to continue unless that was all.
-
-    `is_deleted` says that only delete markers of the key at that position have been seen.
-    """
-    total = Usage()
+) -> Measured:
+    """Count the versions of the next pages. `start` and `is_deleted` are from the last result."""
+    counts: Counter[str] = Counter()
     for _ in range(PAGES_MAX):
         page = await page_after(listing, bucket, start, prefix)
-        counts: Counter[str] = Counter()
         for entry in page.entries:
-            is_folder = entry.key.endswith(b"/")
-            if entry.is_marker:
-                counts["delete_markers"] += 1
+            _count(counts, entry, is_deleted=is_deleted)
+            if not entry.is_marker:
+                is_deleted = False
             elif entry.is_latest:
-                counts["objects"] += 1
-                counts["folder_markers"] += is_folder
-                counts["current_bytes"] += entry.size
-            else:
-                counts["old_versions"] += 1
-                counts["old_bytes"] += entry.size
-                counts["deleted_files"] += is_deleted and not is_folder
-                counts["deleted_bytes"] += entry.size if is_deleted else 0
-            is_deleted = entry.is_marker and (entry.is_latest or is_deleted)
-        total = total.plus(Usage(**counts))
+                is_deleted = True
         if page.next is None:
             break
         start = page.next
-    return total, page.next, is_deleted
+    return Measured(Usage(**counts), page.next, is_deleted)
+
+
+def _count(counts: Counter[str], entry: VersionEntry, *, is_deleted: bool) -> None:
+    """Add an entry to the fields of a `Usage`.
+
+    `is_deleted` says that an old version has only delete markers above it, so the bin shows it.
+    """
+    is_folder = entry.key.endswith(b"/")
+    if entry.is_marker:
+        counts["delete_markers"] += 1
+    elif entry.is_latest:
+        counts["objects"] += 1
+        counts["current_bytes"] += entry.size
+        if is_folder:
+            counts["folder_markers"] += 1
+    else:
+        counts["old_versions"] += 1
+        counts["old_bytes"] += entry.size
+        if is_deleted:
+            counts["deleted_bytes"] += entry.size
+            if not is_folder:
+                counts["deleted_files"] += 1

@@ -21,11 +21,13 @@ if TYPE_CHECKING:
 
 class UndoCheck(NamedTuple):
     has_missing: bool
+    """Whether a file that the author deleted or replaced is not back."""
     has_earlier: bool
     """Whether the owner has not decided about earlier changes. It is unknown with `has_missing`."""
 
 
 def undo_facts(changes: MassChanges, bucket: Bucket, by: str, now_ms: int) -> UndoFacts:
+    """Return what the node has recorded about a bucket's alerts and the answers to them."""
     name = bucket.id.hex()
     return UndoFacts(
         now_ms, changes.alerted(name), changes.undone(name), changes.accepted_until(name, by)
@@ -43,13 +45,17 @@ async def check_undo(
     changes: MassChanges,
     now_ms: int,
 ) -> UndoCheck:
-    """Stop at the first missing file, which is most likely in `folder`. A version that has expired
-    or was deleted permanently may go unnoticed."""
+    """Plan an Undo of the changes that author `by` has made, and return what is left to do.
+
+    The search ends at the first missing file. That is most likely in `folder`, which is read
+    before the whole bucket. A version that has expired or was removed may go unnoticed.
+    """
     point = RestorePoint(folder, since_ms, keeps_new=True, originals=True, author=by)
     reach = Reach(history_start_ms(bucket, now_ms))
     undo = Undo(point, undo_facts(changes, bucket, by, now_ms), reach)
     has_earlier = False
-    for prefix in [folder, b""] if folder else [b""]:
+    prefixes = [folder, b""] if folder else [b""]
+    for prefix in prefixes:
         reader = PlanReader(undo.planner)
         marker: VersionListMarker | None = START
         while marker is not None:
@@ -59,11 +65,13 @@ async def check_undo(
                 assert isinstance(plan, UndoPlan)
                 if await _has_missing(objects, bucket, undo, plan):
                     return UndoCheck(has_missing=True, has_earlier=False)
-                has_earlier |= any(day.undecided for day in plan.days.values())
+                if any(day.undecided for day in plan.days.values()):
+                    has_earlier = True
     return UndoCheck(has_missing=False, has_earlier=has_earlier)
 
 
 async def _has_missing(objects: Objects, bucket: Bucket, undo: Undo, plan: KeyPlan) -> bool:
+    """Return whether a key has a file that Undo would still write, or that it can't bring back."""
     for wanted in plan.wanted:
         if wanted.path.endswith(b"/"):
             continue  # A folder comes back with its files.
