@@ -1,9 +1,12 @@
 """Removes what an access key wrote to a versioned bucket after a given time, as a background job.
 
-The job aborts the key's unfinished uploads, then removes its versions and delete markers, which
-makes the earlier versions current again. It bypasses a retention in governance mode, and no other
-lock. That works on a full disk. A preview does the same without writing. Last, the job undoes the
-key's renames on a drive, which needs room. `core/store/purge_plan.py` makes the decisions.
+The administrator chooses the period, and one access key or all. The job aborts the key's unfinished
+uploads, then permanently removes its versions and delete markers of that period. It requires that
+versioning is enabled, so what those writes replaced becomes current again. It bypasses a retention
+in governance mode, and no other lock. That works on a full disk. A preview writes nothing.
+
+Last, the job undoes the key's renames on a drive, which needs room. A file that has taken the old
+name since is not replaced. `core/store/purge_plan.py` makes the decisions.
 """
 
 from __future__ import annotations
@@ -13,7 +16,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import (
     CallerError,
     DiskFull,
@@ -25,17 +27,24 @@ from garage_lite.core.errors import (
 from garage_lite.core.model.authors import writer_of
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.confirmation import Confirmation
-from garage_lite.core.model.former_names import renamed_us
+from garage_lite.core.model.former_names import drive_rename
 from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import check_removal, lock_of
-from garage_lite.core.model.objects import RENAMED_BY, ObjectVersion
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.vault import vault_locks
 from garage_lite.core.records import pack
 from garage_lite.core.store.listing.pages import VersionEntry, VersionPage
 from garage_lite.core.store.multipart.listing import UploadEntry, UploadListMarker
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.purge_plan import PurgeScope, check_purge_versioning, check_scope
+from garage_lite.core.store.purge_plan import (
+    PagePlan,
+    PurgeScope,
+    check_purge_versioning,
+    check_scope,
+    plan_page,
+    rename_to_undo,
+)
 from garage_lite.core.store.restore_checks import (
     CLOCK_WARNING,
     RestorePoint,
@@ -85,11 +94,13 @@ class PurgeJob(BucketJob):
         """Raises NotAllowedHere or InvalidArgument."""
         super().__init__(services, bucket.id, pack(scope), preview)
         check_purge_versioning(bucket)
-        check_scope(scope, now_ms := self.report.started_ms)
+        now_ms = self.report.started_ms
+        check_scope(scope, now_ms)
         self.scope = scope
         self.warnings = warnings_for(bucket, RestorePoint(b"", scope.after_ms), now_ms)
         self.report.warnings = self.warnings
-        self.versions, self.markers = self.tally("versions"), self.tally("deleteMarkers")
+        self.versions = self.tally("versions")
+        self.markers = self.tally("deleteMarkers")
         self.uploads = self.tally("uploads")
         self._is_key_known = scope.writer is None or services.catalog.has_had_key(scope.writer)
         self._upload_marker: UploadListMarker | None = None
@@ -114,118 +125,175 @@ class PurgeJob(BucketJob):
             raise InvalidArgument(_UNKNOWN_KEY)
 
     async def _checked_bucket(self) -> Bucket:
+        """Return the bucket's present settings. Raises NotAllowedHere unless versioning is on."""
         bucket = await self.services.catalog.confirmed_bucket(self.bucket)
         check_purge_versioning(bucket)
         return bucket
 
     async def _next_uploads(self) -> bool:
-        """Handle one page, and return whether there is another. So does `_next_page`."""
+        """Purge one page of unfinished uploads, and return whether there is another."""
         page = await self.services.uploads.list_uploads(
             self.bucket, after=self._upload_marker, limit=PAGE_UPLOADS
         )
-        sizes = [size async for size in map_bounded(self._purge_upload, [*zip(page.entries)])]
+        arguments = [(entry,) for entry in page.entries]
+        sizes = [size async for size in map_bounded(self._purge_upload, arguments)]
         for entry, size in zip(page.entries, sizes, strict=True):
-            if size is not None:
-                self._count_writer(writer_of(entry.upload.attributes), entry.key, size)
-                if self.scope.covers_writer(writer_of(entry.upload.attributes)):
-                    self.uploads.add(entry.key, size)
+            if size is None:
+                continue
+            writer = writer_of(entry.upload.attributes)
+            self._count_writer(writer, entry.key, size)
+            if self.scope.covers_writer(writer):
+                self.uploads.add(entry.key, size)
         self._upload_marker = page.next
         return page.next is not None
 
     async def _purge_upload(self, entry: UploadEntry) -> int | None:
-        """Return the upload's size if it was started or received a part in the period. Abort it if
-        it also belongs to the access key."""
-        uploads, where = self.services.uploads, (self.bucket, entry.key, entry.upload_id)
-        size, is_recent = 0, self.scope.covers_time(entry.upload.started_ms)
+        """Abort an upload if it belongs to the access key and was active in the period.
+
+        Return its size if it was active in the period, whoever it belongs to, and otherwise None.
+        """
+        try:
+            size = await self._size_if_active(entry)
+            if size is None:
+                return None
+            belongs_to_key = self.scope.covers_writer(writer_of(entry.upload.attributes))
+            if belongs_to_key and not self.is_preview:
+                await self._checked_bucket()
+                await self.services.uploads.abort(self.bucket, entry.key, entry.upload_id)
+        except NoSuchUpload:  # It was completed or aborted concurrently.
+            return None
+        return size
+
+    async def _size_if_active(self, entry: UploadEntry) -> int | None:
+        """Return an upload's size if it was started or received a part in the period."""
+        uploads = self.services.uploads
+        was_active = self.scope.covers_time(entry.upload.started_ms)
+        size = 0
         marker: int | None = 0
-        with suppress(NoSuchUpload):  # completed or aborted concurrently
-            while marker is not None:
-                page = await uploads.list_parts(*where, marker)
-                size += sum(part.size for _, part in page.parts)
-                is_recent |= any(self.scope.covers_time(part.mtime_ms) for _, part in page.parts)
-                marker = page.next_marker
-            if is_recent:
-                if (
-                    self.scope.covers_writer(writer_of(entry.upload.attributes))
-                    and not self.is_preview
-                ):
-                    await self._checked_bucket()
-                    await uploads.abort(*where)
-                return size
-        return None
+        while marker is not None:
+            page = await uploads.list_parts(self.bucket, entry.key, entry.upload_id, marker)
+            for _, part in page.parts:
+                size += part.size
+                if self.scope.covers_time(part.mtime_ms):
+                    was_active = True
+            marker = page.next_marker
+        return size if was_active else None
 
     async def _next_page(self) -> bool:
-        page = self._page = self._page or await page_after(
-            self.services.listing, self.bucket, self._marker, limit=PAGE_VERSIONS
-        )
+        """Purge one page of versions and delete markers, and return whether there is another."""
+        if self._page is None:
+            self._page = await page_after(
+                self.services.listing, self.bucket, self._marker, limit=PAGE_VERSIONS
+            )
+        page = self._page
         bucket = await self._checked_bucket()
-        recent = [entry for entry in page.entries if self.scope.covers_time(entry.mtime_ms)]
-        chosen = [one for one in recent if self.scope.covers_writer(writer_of(one.attributes))]
         now_ms = self.services.clock.now_ms()
-        doubtful = [one for one in chosen if self.scope.is_doubtful(one.mtime_ms, now_ms)]
-        chosen = [one for one in chosen if not self.scope.is_doubtful(one.mtime_ms, now_ms)]
-        for entry, refusal in zip(chosen, await self._remove(bucket, chosen), strict=True):
-            if refusal is not None:
-                self.report.add_failure(entry.key, refusal)
-            else:
-                (self.markers if entry.is_marker else self.versions).add(entry.key, entry.size)
-        for entry in recent:
-            self._count_writer(writer_of(entry.attributes), entry.key, entry.size)
-        for entry in doubtful:
-            self.report.add_failure(entry.key, _FUTURE)
-        self._note_earlier_writes(page.entries, now_ms)
+        plan = plan_page(self.scope, page.entries, now_ms)
+        refusals = await self._remove(bucket, plan.to_remove)
+
+        self._report_page(plan, refusals)
+        self._warn_of_missed_writes(page.entries, now_ms)
+        if any(self.scope.covers_writer(writer_of(entry.attributes)) for entry in page.entries):
+            self._is_key_known = True
         self.report.examined += len(page.entries)
-        self._marker, self._page = page.next or START, None
+        self._page = None
+        self._marker = page.next or START  # After the last page, `_next_renames` starts over.
         return page.next is not None
 
-    async def _next_renames(self) -> bool:
-        def keeps(own: ObjectVersion, there: ObjectVersion) -> bool:
-            """Return whether another file has taken the old name since."""
-            since_us = own.attributes.entries.get(RENAMED_BY, Lww(0, None)).timestamp_us
-            since_ms = renamed_us(own.attributes, since_us) // 1000
-            renamed = Confirmation(created_ms=since_ms, created_clock=since_us)
-            renamed.launched_us = self.confirmed.launched_us
-            return there.has_data and renamed.is_before(there, self.services.clock)
+    def _report_page(self, plan: PagePlan, refusals: Sequence[str | None]) -> None:
+        """Add a page to the report. `refusals` is the result of removing `plan.to_remove`."""
+        for entry, refusal in zip(plan.to_remove, refusals, strict=True):
+            if refusal is not None:
+                self.report.add_failure(entry.key, refusal)
+            elif entry.is_marker:
+                self.markers.add(entry.key, entry.size)
+            else:
+                self.versions.add(entry.key, entry.size)
+        for entry in plan.in_period:
+            self._count_writer(writer_of(entry.attributes), entry.key, entry.size)
+        for entry in plan.doubtful:
+            self.report.add_failure(entry.key, _FUTURE)
 
+    def _warn_of_missed_writes(self, entries: Sequence[VersionEntry], now_ms: int) -> None:
+        """Warn of changes in the period that a purge misses because they have an earlier date.
+
+        A file renamed onto another keeps its date, and a slow clock dates a write too early.
+        """
+        for entry in entries:
+            replaced_ms = entry.attributes.get(NONCURRENT_SINCE)
+            if replaced_ms and self.scope.covers_time(replaced_ms):
+                self._warn_once(_RENAMED)
+            is_by_key = self.scope.covers_writer(writer_of(entry.attributes))
+            if is_by_key and may_be_later(entry, self.scope.after_ms, now_ms):
+                self._warn_once(CLOCK_WARNING)
+
+    def _warn_once(self, warning: RestoreWarning) -> None:
+        if warning not in self.warnings:
+            self.warnings.append(warning)
+
+    async def _next_renames(self) -> bool:
+        """Undo the key's renames on one page of versions, and return whether there is another."""
         if self.is_preview:
             return False
         page = await page_after(self.services.listing, self.bucket, self._marker)
         for entry in page.entries:
-            note = entry.attributes.entries.get(RENAMED_BY) if entry.is_latest else None
-            at_us = renamed_us(entry.attributes, note.timestamp_us) if note else 0
-            is_recent = self.scope.covers_time(at_us // 1000)
-            if note and note.value and is_recent and self.scope.covers_writer(note.value[0]):
-                bucket, old = await self._checked_bucket(), note.value[1]
-                back = RenameRequest(bucket, entry.key, old.encode(), True, keeps, authorize=None)
-                try:
-                    await rename(self.services.objects.storage, back)
-                except (CallerError, DiskFull):
-                    self.report.add_failure(entry.key, f"It can't be renamed back to {old}.")
+            if record := rename_to_undo(self.scope, entry):
+                await self._rename_back(entry.key, record.old_name)
         self._marker = page.next or START
         return page.next is not None
 
-    def _note_earlier_writes(self, entries: Sequence[VersionEntry], now_ms: int) -> None:
-        for entry in entries:
-            joined_ms = entry.attributes.get(NONCURRENT_SINCE)
-            if joined_ms and self.scope.covers_time(joined_ms) and _RENAMED not in self.warnings:
-                self.warnings.append(_RENAMED)
-            if self.scope.covers_writer(writer_of(entry.attributes)):
-                self._is_key_known = True
-                is_doubtful = may_be_later(entry, self.scope.after_ms, now_ms)
-                if is_doubtful and CLOCK_WARNING not in self.warnings:
-                    self.warnings.append(CLOCK_WARNING)
+    async def _rename_back(self, key: bytes, old_name: str) -> None:
+        """Give a file its old name, or report that this is not possible."""
+        request = RenameRequest(
+            await self._checked_bucket(),
+            source=key,
+            target=old_name.encode(),
+            replace=True,
+            keeps=self._has_taken_name,
+            authorize=None,
+        )
+        try:
+            await rename(self.services.objects.storage, request)
+        except (CallerError, DiskFull):
+            self.report.add_failure(key, f"It can't be renamed back to {old_name}.")
+
+    def _has_taken_name(self, renamed: ObjectVersion, at_old_name: ObjectVersion) -> bool:
+        """Return whether another file has been put under a renamed file's old name since.
+
+        That file must stay current. One from before the rename may be replaced: it is an old
+        version that stayed behind, and became current when the purge removed the marker above it.
+        """
+        if not at_old_name.has_data:
+            return False
+        # A `Confirmation` compares a moment with a write, and allows for wrong clocks.
+        if last_rename := drive_rename(renamed.attributes):
+            moment = Confirmation(
+                created_ms=last_rename.date_us // 1000, created_clock=last_rename.timestamp
+            )
+        else:  # The file was overwritten since it was listed. Every other file counts as later.
+            moment = Confirmation(created_ms=0, created_clock=0)
+        moment.launched_us = self.confirmed.launched_us
+        return moment.is_before(at_old_name, self.services.clock)
 
     async def _remove(self, bucket: Bucket, entries: Sequence[VersionEntry]) -> list[str | None]:
-        """Return for each version why it stays, or None."""
-        if self.is_preview or not entries:
-            each = [(bucket, entry) for entry in entries]
-            return [refusal async for refusal in map_bounded(self._refusal, each)]
+        """Remove the entries, unless this is a preview. Return for each why it stays, or None."""
+        if not entries:
+            return []
+        if self.is_preview:
+            arguments = [(bucket, entry) for entry in entries]
+            return [refusal async for refusal in map_bounded(self._refusal, arguments)]
         wanted = [DeleteKey(entry.key, entry.version_id, bypass=True) for entry in entries]
         results = await self.services.objects.delete_many(bucket, wanted)
         return [result.message if isinstance(result, CallerError) else None for result in results]
 
     async def _refusal(self, bucket: Bucket, entry: VersionEntry) -> str | None:
-        objects, lock = self.services.objects, lock_of(entry.attributes)
+        """Return why a lock would keep a version from being removed, or None. For a preview.
+
+        A vault can lock a version beyond its own retention. A purge bypasses that in governance
+        mode, so it is looked up only in compliance mode.
+        """
+        objects = self.services.objects
+        lock = lock_of(entry.attributes)
         modes = {each.mode for each in vault_locks(bucket)}
         if LockMode.COMPLIANCE in modes and not entry.is_marker:
             with suppress(NotFound):  # removed concurrently
@@ -240,6 +308,8 @@ class PurgeJob(BucketJob):
         return None
 
     def _count_writer(self, writer: str | None, key: bytes, size: int) -> None:
-        writers, writer = self.report.writers, writer or ""
+        """Add a write to its access key's tally. Writes without a recorded key share the id ""."""
+        writers = self.report.writers
+        writer = writer or ""
         if writer in writers or len(writers) < WRITERS_MAX:
             writers.setdefault(writer, KeyTally()).add(key, size)
