@@ -108,6 +108,14 @@ class DeleteKey(NamedTuple):
     """Whether the object has been copied to a new name."""
     job_ms: int | None = None
     """When the job that deletes it was created. The bin shows that job's files as one deletion."""
+    listed_timestamp: VersionTimestamp | None = None
+    """The timestamp that `version_id` had in a listing. If a later write has taken over the id
+    "null", it stays, and the result is PreconditionFailed. This needs no compare-and-set."""
+
+    def check_same_version(self, version: ObjectVersion | None) -> None:
+        """Raise PreconditionFailed if the version that has the id now is not the listed one."""
+        if version is not None and self.listed_timestamp not in (None, version.timestamp):
+            raise PreconditionFailed("Another version has taken over that id.")
 
 
 class DeleteResult(NamedTuple):
@@ -478,7 +486,9 @@ class _Deletion:
     async def _remove_if(self, prefix: bytes, wanted: DeleteKey, version_id: str) -> DeleteResult:
         def choose(alive: Versions, named: Versions) -> ObjectVersion | None:
             self._check(wanted, alive)
-            return version_by_id((*alive, *named), version_id)
+            version = version_by_id((*alive, *named), version_id)
+            wanted.check_same_version(version)
+            return version
 
         name = self._storage.entropy.token(TIMESTAMP_BYTES)
         function = RemoveVersion(name, version_row_keys(prefix, version_id), choose)
@@ -497,6 +507,7 @@ class _Deletion:
         alive = live_versions(decode_versions(rows))
         self._check(wanted, alive)
         found = version_by_id(alive, version_id)
+        wanted.check_same_version(found)
         if found is not None:
             await remove_unless_locked(
                 self._storage, prefix, found, is_wanted, bypass=wanted.bypass
@@ -515,6 +526,11 @@ class _Deletion:
         for (index, wanted), (prefix, _), rows in zip(keys, targets, found, strict=True):
             version_id = wanted.version_id or ""
             version = live_version_by_id(rows, version_id)
+            try:
+                wanted.check_same_version(version)
+            except PreconditionFailed as error:
+                results[index] = error
+                continue
             results[index] = _result_for_removal(version_id, version)
             if version is not None and version.has_data and may_hold_locks(self._bucket):
                 locked.append((index, wanted))

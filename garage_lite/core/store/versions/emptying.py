@@ -189,17 +189,18 @@ def page_for_current_phase(page: VersionPage) -> VersionPage:
 
 
 def removal_request(entry: VersionEntry, extent: Extent, bucket: Bucket) -> DeleteKey:
-    """Return the request that removes an entry.
+    """Return the request that removes an entry, but no later write that has taken over its id.
 
-    It requires that the key has no current file in two cases. A file may have left the bin since it
-    was listed. And unless versioning is enabled, a new file may have taken over the id "null" from
-    an old version.
+    Emptying the bin also requires that the key has no current file, because the file may have been
+    restored since it was listed. Emptying the history requires that only for the id "null", which
+    new files get too unless versioning is enabled.
     """
+    request = DeleteKey(entry.key, entry.version_id, listed_timestamp=entry.timestamp)
     is_enabled = bucket.versioning.value == Versioning.ENABLED
     id_may_be_reused = entry.version_id == NULL_VERSION_ID and not is_enabled
     if extent == "bin" or (extent == "history" and id_may_be_reused):
-        return DeleteKey(entry.key, entry.version_id, WriteCondition(if_none_match=ANY))
-    return DeleteKey(entry.key, entry.version_id)
+        return request._replace(condition=WriteCondition(if_none_match=ANY))
+    return request
 
 
 class Emptying:
@@ -283,7 +284,7 @@ class Emptying:
         results = await self._objects.delete_many(self._bucket, requests)
         for entry, result in zip(removals.to_remove, results, strict=True):
             if isinstance(result, PreconditionFailed):
-                continue  # Its file is not in the bin.
+                continue  # Its file is not in the bin, or a later write has replaced it.
             if isinstance(result, CallerError):
                 self.report.add_kept(entry, result)
             else:
