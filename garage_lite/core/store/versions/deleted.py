@@ -18,8 +18,8 @@ class DeletedObject(NamedTuple):
     """The deletion that wrote the oldest marker above `version`. Later markers hid nothing more."""
     version: VersionEntry
     """The newest version that has data."""
-    markers: list[str]
-    """The ids of the markers above it. Empty if some of them were on an earlier page."""
+    markers: list[str] | None
+    """The ids of the markers above it, or None if some of them were on an earlier page."""
 
 
 class DeletedPosition(NamedTuple):
@@ -73,7 +73,7 @@ def deleted_in(page: VersionPage, scope: Listable, start: DeletedPosition) -> De
             markers.append(entry.version_id)
         else:
             began_on_this_page = keys_read > 0
-            files.append(DeletedObject(deletion, entry, markers if began_on_this_page else []))
+            files.append(DeletedObject(deletion, entry, markers if began_on_this_page else None))
             deletion = None
     return DeletedPage(files, keys_read, _next_position(page, scope, key, deletion))
 
