@@ -610,7 +610,8 @@ def test_background_deletions_use_confirmed_settings() -> None:
                 found[module.name] = cached
     assert found == {
         "services.friends.hosting": 2,  # It also serves reads.
-        "services.transfer.importing.folder_job": 0,  # `LocalDestination` confirms for these two.
+        # `LocalDestination` confirms for these two.
+        "services.transfer.importing.file_destination": 0,
         "services.transfer.importing.writer": 0,
     }
 

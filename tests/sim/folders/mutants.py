@@ -9,7 +9,7 @@ from garage_lite.core.model.accounts import Account
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.objects import thumbnail_of
 from garage_lite.core.store.files import indexed, saving, transfer
-from garage_lite.core.store.files.following import Fate, Plan
+from garage_lite.core.store.files.following_rules import Fate, Plan
 from garage_lite.core.store.files.history import History
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import ShareLinks
@@ -27,7 +27,7 @@ async def _leave_history(*_: Any) -> None:
     raise transfer._HistoryStays
 
 
-async def _nothing(*_: Any) -> None:
+async def _nothing(*_: Any, **__: Any) -> None:
     return None
 
 
@@ -54,7 +54,7 @@ def _always_descending(order: Any, *arguments: Any) -> list[bytes]:
     return _ranks_of(order._replace(descending=True), *arguments)
 
 
-async def _copy_and_delete(source: Any, target: Any, replace: bool, _: Any) -> None:
+async def _copy_and_delete(source: Any, target: Any, _: Any, *, replace: bool) -> None:
     await source.files.copy(source.key, target.files, target.path, replace=replace)
     await source.files.delete([source.key])
 
@@ -98,7 +98,10 @@ MUTANTS: Final = {
 }
 BUSY_MUTANTS: Final = {
     "a rename is a copy": (patch.object(saving, "move", _copy_and_delete), "a rename|a save"),
-    "a backup goes to the bin": (patch.object(saving, "return_backup", _nothing), "a save"),
+    "a safety copy goes to the bin": (
+        patch.object(saving, "return_safety_copy", _nothing),
+        "a save",
+    ),
     "the note is ignored": (patch.object(notes.Notes, "may_repeat", False), "not merge|a rename"),
     "the answer clears the note": (patch.object(notes, "ANSWERED_US", 0), "not merge|a rename"),
     "a job writes no note": (patch.object(Run, "_needs_note", False), "not merge"),

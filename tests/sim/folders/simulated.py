@@ -27,7 +27,8 @@ from garage_lite.core.store import bucket_settings
 from garage_lite.core.store.accounts import Accounts
 from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.files.bin import BinSelection, BinView
-from garage_lite.core.store.files.following import Fate, Sharing
+from garage_lite.core.store.files.following import Sharing
+from garage_lite.core.store.files.following_rules import Fate
 from garage_lite.core.store.files.principal import Client, Kind, Principal
 from garage_lite.core.store.files.search import View
 from garage_lite.core.store.files.selection import Item, Selection
