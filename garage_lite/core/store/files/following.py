@@ -289,8 +289,10 @@ class Following:
         self, followers: list[Follower], planned: Mapping[str, str], limits: Limits
     ) -> dict[Follower, Fate]:
         """Return the fates of the present followers, some of which may be newer than the plan."""
-        unplanned = [follower for follower in followers if follower.name not in planned]
-        unsupported = self._unsupported(unplanned)
+        following = [each for each in followers if planned.get(each.name) == Fate.FOLLOWS]
+        unplanned = [each for each in followers if each.name not in planned]
+        # The newer ones get only the room that the planned ones leave.
+        unsupported = self._unsupported(following + unplanned)
         return {
             follower: final_fate(
                 follower,

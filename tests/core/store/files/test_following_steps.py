@@ -204,6 +204,28 @@ async def test_a_link_that_is_created_during_the_move(h, obstacle, key):
     assert h.link("later").key == key
 
 
+@pytest.mark.parametrize("choice", [Fate.FOLLOWS, Fate.ENDS])
+@simulated
+async def test_later_links_get_only_the_room_that_the_planned_ones_leave(h, choice):
+    long_name = "n" * 1000 + "/"  # A setting has room for about 60 moves to this name.
+    await grant(h, "ann", "Old/")
+    for number in range(40):
+        await h.share(f"planned {number}", "Old/")
+    move = following(h, selection({"Old/": long_name}))
+    fates = await begun(h, move)
+    fates |= {each.name: choice for each in move.followers() if not each.is_grant}
+    for number in range(40):
+        await h.share(f"later {number}", "Old/")
+
+    await move.finish(fates, is_complete=True)
+    assert h.grants("ann") == {long_name: "read"}
+    if choice is Fate.FOLLOWS:
+        assert h.link("planned 0").key == long_name
+        assert h.link("later 0").key == "Old/"
+    else:
+        assert h.link("later 0").key == long_name
+
+
 @simulated
 async def test_a_file_with_a_longer_name_does_not_hold_a_link_back(h):
     await h.share("link", "a", "file")
