@@ -33,11 +33,11 @@ class ApartFromTarget(NamedTuple):
 
 def paths_to(key: bytes) -> Iterator[bytes]:
     """Yield the folders that contain a key, outermost first, and then the key."""
-    last = len(key) - 1  # A slash at the end belongs to the key's own name.
-    slash = key.find(b"/", 0, last)
-    while slash != -1:
-        yield key[: slash + 1]
-        slash = key.find(b"/", slash + 1, last)
+    folder = b""
+    *folder_names, _ = key.removesuffix(b"/").split(b"/")
+    for name in folder_names:
+        folder += name + b"/"
+        yield folder
     yield key
 
 
