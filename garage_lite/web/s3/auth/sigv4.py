@@ -224,10 +224,11 @@ class Verifier:
         text = headers.get("authorization") or ""
         date = headers.get("x-amz-date") or headers.get("date") or ""
         path, _, query = target.partition("?")
-        query = query and canonical_query(query)
+        query = canonical_query(query) if query else ""
         # Clients call GetBucketLocation to find out which region to sign for.
         region = None if query == "location=" and method == "GET" else self.required_region
-        signature, claim = text[-64:], None
+        signature = text[-64:]
+        claim = None
         if _USUAL_SIGNATURE(signature):
             claim = _usual_claim(text[:-64], date, region, self.service)
         if claim is None:
@@ -332,7 +333,9 @@ def _usual_claim(start: str, date: str, region: str | None, expected_service: st
     Cached, because a client's parameters stay the same within a second.
     """
     found = _AUTHORIZATION(start)
-    return found and _claim_of_header(found[1], found[2], date, region, expected_service)
+    if found is None:
+        return None
+    return _claim_of_header(found[1], found[2], date, region, expected_service)
 
 
 def _claim_of_header(
