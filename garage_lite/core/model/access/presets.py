@@ -120,7 +120,13 @@ def rewrite(
 
 def _has_old_name(presets: KeyPresets, statements: list[Members], bucket_name: str) -> bool:
     """Return whether a statement of a key's presets lacks the bucket's present name."""
-    return any(ARN + bucket_name not in _json(statements[index]) for index in presets.statements)
+    for index in presets.statements:
+        text = _json(statements[index])
+        names_bucket = f'"{ARN}{bucket_name}"' in text
+        names_objects = f'"{ARN}{bucket_name}/' in text
+        if not (names_bucket or names_objects):
+            return True
+    return False
 
 
 def _grants_to_write(

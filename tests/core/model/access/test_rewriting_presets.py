@@ -71,7 +71,7 @@ def test_an_edited_statement_that_does_not_name_the_key_remains():
     assert rule | {"Principal": {"AWS": ["*"]}} in rewritten([rule | {"Principal": "*"}], add=READS)
 
 
-@pytest.mark.parametrize("old_name", ["house"])
+@pytest.mark.parametrize("old_name", ["house", "home-old"])
 def test_all_presets_take_the_buckets_new_name(old_name):
     before = statements(OF_LAPTOP, bucket=old_name)
     assert rewritten(before, add=READS) == statements(OF_LAPTOP, READS)
