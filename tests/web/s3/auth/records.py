@@ -77,7 +77,7 @@ DEVICE = key_with(device_policy("bucket", FOLDER))
 UNSIGNED = Caller(ANONYMOUS.key)
 
 
-def bucket(*statements, permission=Permission.NONE, acl=None, **documents):
+def bucket_with(*statements, permission=Permission.NONE, acl=None, **documents):
     """Return a versioned bucket with this policy, on which KEY_ID has `permission`."""
     text = policy_text(*statements)
     return Bucket(
@@ -99,7 +99,7 @@ def request(line, on=None, by=PLAIN_KEY, *, headers=None, form=None):
     made.form = None if form is None else PostForm(None, form, "file")
     made.verified = VerifiedSignature(by.key, "UNSIGNED-PAYLOAD")
     made.operation = find_operation(method, made.scope, made.query, made.headers)
-    made.bucket = on or bucket()
+    made.bucket = on or bucket_with()
     made.environment = Environment(CLOCK, [])
     if by.account or by.key.policy.value:
         made.identity = Identity(by.key, by.account)

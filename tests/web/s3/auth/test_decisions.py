@@ -30,7 +30,7 @@ from tests.web.s3.auth.records import (
     OTHER_KEY_ID,
     PLAIN_KEY,
     UNSIGNED,
-    bucket,
+    bucket_with,
     cases,
     identity_policy,
     key_with,
@@ -62,7 +62,7 @@ def decide(sent):
 
 
 def owned(*statements):
-    return bucket(*statements, permission=Permission.ALL)
+    return bucket_with(*statements, permission=Permission.ALL)
 
 
 def shows(*folders):
@@ -73,56 +73,60 @@ def from_minio(*statements):
     return key_with(identity_policy(*statements, Id="MinIO"))
 
 
-EDITED = bucket(permission=Permission.EDIT)
+EDITED = bucket_with(permission=Permission.EDIT)
 ON_OBJECTS = {
-    "a stranger": ("GET /a", bucket(), REFUSED),
+    "a stranger": ("GET /a", bucket_with(), REFUSED),
     "a permission": ("GET /a", owned(), GRANTED),
     "a permission and an Allow": ("GET /a", owned(READS), GRANTED),
-    "an Allow": ("GET /a", bucket(READS), BY_POLICY),
-    "an Allow of another folder": ("GET /a", bucket(allow(ME, GET, "/b/*")), REFUSED),
-    "a Deny within an Allow": ("GET /a", bucket(READS, deny(ME, GET, "/a")), REFUSED),
-    "reading is not writing": ("PUT /a", bucket(READS), REFUSED),
-    "reading is not reading versions": ("GET /a?versionId=1", bucket(READS), REFUSED),
+    "an Allow": ("GET /a", bucket_with(READS), BY_POLICY),
+    "an Allow of another folder": ("GET /a", bucket_with(allow(ME, GET, "/b/*")), REFUSED),
+    "a Deny within an Allow": ("GET /a", bucket_with(READS, deny(ME, GET, "/a")), REFUSED),
+    "reading is not writing": ("PUT /a", bucket_with(READS), REFUSED),
+    "reading is not reading versions": ("GET /a?versionId=1", bucket_with(READS), REFUSED),
     "denied attributes": (
         "GET /a?attributes",
-        bucket(READS, deny(ME, "s3:GetObjectAttributes")),
+        bucket_with(READS, deny(ME, "s3:GetObjectAttributes")),
         REFUSED,
     ),
-    "a condition on tags": ("GET /a", bucket(allow(ME, GET, **IF_TAGGED)), AFTER_LOOKUP),
-    "listing tells a 404 from a 403": ("GET /a", bucket(LISTS), AFTER_LOOKUP),
-    "listing is not deleting": ("DELETE /a", bucket(LISTS), REFUSED),
+    "a condition on tags": ("GET /a", bucket_with(allow(ME, GET, **IF_TAGGED)), AFTER_LOOKUP),
+    "listing tells a 404 from a 403": ("GET /a", bucket_with(LISTS), AFTER_LOOKUP),
+    "listing is not deleting": ("DELETE /a", bucket_with(LISTS), REFUSED),
     "an editor deletes": ("DELETE /a", EDITED, GRANTED),
     "an editor removes no version": ("DELETE /a?versionId=1", EDITED, REFUSED),
     "an editor removes one by policy": (
         "DELETE /a?versionId=1",
-        bucket(allow(ME, "s3:DeleteObjectVersion"), permission=Permission.EDIT),
+        bucket_with(allow(ME, "s3:DeleteObjectVersion"), permission=Permission.EDIT),
         BY_POLICY,
     ),
-    "a batch by a stranger": ("POST /?delete", bucket(), REFUSED),
-    "a batch by a reader": ("POST /?delete", bucket(READS), REFUSED),
+    "a batch by a stranger": ("POST /?delete", bucket_with(), REFUSED),
+    "a batch by a reader": ("POST /?delete", bucket_with(READS), REFUSED),
     "a batch by permission": ("POST /?delete", owned(), GRANTED),
-    "a batch of files": ("POST /?delete", bucket(allow(ME, "s3:DeleteObject", "/a")), BY_POLICY),
+    "a batch of files": (
+        "POST /?delete",
+        bucket_with(allow(ME, "s3:DeleteObject", "/a")),
+        BY_POLICY,
+    ),
     "a batch of versions": (
         "POST /?delete",
-        bucket(allow(ME, "s3:DeleteObjectVersion")),
+        bucket_with(allow(ME, "s3:DeleteObjectVersion")),
         BY_POLICY,
     ),
 }
 TOP_DENIED = owned(deny(ME, "s3:*", "", **ONLY_TOP))
 ON_THE_BUCKET = {
-    "an ACL allows a listing": ("GET /", bucket(acl="public-read"), GRANTED),
+    "an ACL allows a listing": ("GET /", bucket_with(acl="public-read"), GRANTED),
     "no prefix counts as an empty one": ("GET /", TOP_DENIED, REFUSED),
     "another prefix": ("GET /?prefix=a", TOP_DENIED, GRANTED),
     "HeadBucket has no prefix": ("HEAD /", TOP_DENIED, GRANTED),
     "a setting has no prefix": ("GET /?cors", TOP_DENIED, GRANTED),
     "an Allow of no prefix": (
         "GET /",
-        bucket(allow(ME, LIST, "", Null={"s3:prefix": "true"})),
+        bucket_with(allow(ME, LIST, "", Null={"s3:prefix": "true"})),
         BY_POLICY,
     ),
     "an owner repairs the policy": ("PUT /?policy", owned(deny("*", "s3:*", "")), GRANTED),
     "a Deny binds an owner otherwise": ("DELETE /", owned(deny("*", "s3:*", "")), REFUSED),
-    "a stranger repairs no policy": ("PUT /?policy", bucket(), REFUSED),
+    "a stranger repairs no policy": ("PUT /?policy", bucket_with(), REFUSED),
 }
 
 
@@ -137,14 +141,14 @@ def test_an_owners_own_policy_can_forbid_changing_the_buckets_policy():
 
 
 def test_no_policy_opens_itself_or_the_buckets_deletion_to_unsigned_requests():
-    public = bucket(allow("*", "s3:*", ""))
+    public = bucket_with(allow("*", "s3:*", ""))
     assert decide(request("GET /", public, UNSIGNED)) == BY_POLICY
     for line in ("DELETE /", "GET /?policy", "PUT /?policy", "DELETE /?policy"):
         assert decide(request(line, public, UNSIGNED)) == REFUSED
 
 
 def test_a_form_is_decided_on_the_key_that_would_be_stored():
-    inbox = bucket(allow(ME, "s3:PutObject", "/in/*"), **{"ignore-leading-slash": True})
+    inbox = bucket_with(allow(ME, "s3:PutObject", "/in/*"), **{"ignore-leading-slash": True})
     sent = request("POST /", inbox, form={"key": "/in/a"})
     assert decide(sent) == AccessDecision(by_policy=True, form_key=b"in/a")
     assert sent.key == b""
@@ -152,22 +156,26 @@ def test_a_form_is_decided_on_the_key_that_would_be_stored():
 
 
 TOP_LISTINGS = {
-    "a device": (bucket(), DEVICE, shows("Kids/")),
-    "a member": (bucket(), member(), shows("Kids/")),
-    "a preset": (bucket(*preset()), PLAIN_KEY, shows("Kids/")),
-    "a device with a preset": (bucket(*preset("A/")), DEVICE, shows("A/", "Kids/")),
-    "a preset that is no folder": (bucket(*preset("log-")), PLAIN_KEY, REFUSED),
-    "a hand-written policy": (bucket(), key_with(HAND_WRITTEN), REFUSED),
-    "a member's narrowed key": (bucket(), member(key_policy=HAND_WRITTEN), REFUSED),
-    "another key's preset": (bucket(*preset(key_id=OTHER_KEY_ID)), key_with(HAND_WRITTEN), REFUSED),
+    "a device": (bucket_with(), DEVICE, shows("Kids/")),
+    "a member": (bucket_with(), member(), shows("Kids/")),
+    "a preset": (bucket_with(*preset()), PLAIN_KEY, shows("Kids/")),
+    "a device with a preset": (bucket_with(*preset("A/")), DEVICE, shows("A/", "Kids/")),
+    "a preset that is no folder": (bucket_with(*preset("log-")), PLAIN_KEY, REFUSED),
+    "a hand-written policy": (bucket_with(), key_with(HAND_WRITTEN), REFUSED),
+    "a member's narrowed key": (bucket_with(), member(key_policy=HAND_WRITTEN), REFUSED),
+    "another key's preset": (
+        bucket_with(*preset(key_id=OTHER_KEY_ID)),
+        key_with(HAND_WRITTEN),
+        REFUSED,
+    ),
     "a grant in another bucket": (
-        bucket(),
+        bucket_with(),
         member(bucket_id=OTHER_BUCKET_ID, policy=HAND_WRITTEN),
         REFUSED,
     ),
-    "a Deny of the top": (bucket(deny(ME, LIST, "", **ONLY_TOP)), DEVICE, REFUSED),
+    "a Deny of the top": (bucket_with(deny(ME, LIST, "", **ONLY_TOP)), DEVICE, REFUSED),
     "a Deny of the folder": (
-        bucket(deny(ME, LIST, "", StringEquals={"s3:prefix": FOLDER})),
+        bucket_with(deny(ME, LIST, "", StringEquals={"s3:prefix": FOLDER})),
         DEVICE,
         REFUSED,
     ),
@@ -205,7 +213,7 @@ def test_only_a_device_lists_its_folder_without_the_slash():
 
 def test_the_uploads_above_a_folder_are_not_listed():
     """That listing ignores `shown_folders`, and so would show the names of others."""
-    on = bucket(allow("*", "s3:*", "", StringLike={"s3:prefix": f"{FOLDER}*"}))
+    on = bucket_with(allow("*", "s3:*", "", StringLike={"s3:prefix": f"{FOLDER}*"}))
     assert decide(request(f"GET /?uploads&prefix={FOLDER}", on, member())) == BY_POLICY
     assert decide(request("GET /?uploads&delimiter=/", on, member())) == REFUSED
 
@@ -213,18 +221,22 @@ def test_the_uploads_above_a_folder_are_not_listed():
 LISTS_FOLDER = allow(ME, LIST, "", StringLike={"s3:prefix": f"{FOLDER}*"})
 LISTS_TOP = allow(ME, LIST, "", **ONLY_TOP)
 HEADS = {
-    "a stranger": (bucket(), PLAIN_KEY, REFUSED),
-    "a member with a folder": (bucket(), member(), BY_POLICY),
-    "a member under a Deny": (bucket(NO_LISTING), member(), REFUSED),
-    "a key that lists no folder": (bucket(), key_with(identity_policy(READS, LISTS_TOP)), REFUSED),
+    "a stranger": (bucket_with(), PLAIN_KEY, REFUSED),
+    "a member with a folder": (bucket_with(), member(), BY_POLICY),
+    "a member under a Deny": (bucket_with(NO_LISTING), member(), REFUSED),
+    "a key that lists no folder": (
+        bucket_with(),
+        key_with(identity_policy(READS, LISTS_TOP)),
+        REFUSED,
+    ),
     "a key that does not see the bucket": (
-        bucket(LISTS_FOLDER),
+        bucket_with(LISTS_FOLDER),
         from_minio(allow(ME, GET, f"/{FOLDER}*")),
         REFUSED,
     ),
-    "a preset": (bucket(*preset()), PLAIN_KEY, BY_POLICY),
-    "a preset under a Deny": (bucket(*preset(), NO_LISTING), PLAIN_KEY, REFUSED),
-    "another key's preset": (bucket(READS, *preset(key_id=OTHER_KEY_ID)), PLAIN_KEY, REFUSED),
+    "a preset": (bucket_with(*preset()), PLAIN_KEY, BY_POLICY),
+    "a preset under a Deny": (bucket_with(*preset(), NO_LISTING), PLAIN_KEY, REFUSED),
+    "another key's preset": (bucket_with(READS, *preset(key_id=OTHER_KEY_ID)), PLAIN_KEY, REFUSED),
 }
 
 
@@ -249,7 +261,7 @@ SEEN = {
 
 @cases(("by", "expected"), SEEN)
 def test_which_identity_learns_a_buckets_name(by, expected):
-    assert is_listed(request("GET /", by=by), bucket()) is expected
+    assert is_listed(request("GET /", by=by), bucket_with()) is expected
 
 
 ERRORS = {
@@ -270,7 +282,7 @@ def test_which_errors_are_replaced_for_a_device(line, error, replacement):
 
 
 def test_a_condition_on_a_copys_source_also_limits_what_it_reveals():
-    on = bucket(allow(ME, "s3:*", "", StringEquals={"s3:x-amz-copy-source": "bucket/other"}))
+    on = bucket_with(allow(ME, "s3:*", "", StringEquals={"s3:x-amz-copy-source": "bucket/other"}))
     sent = request("PUT /copy", on, headers={"x-amz-copy-source": "bucket/a"})
     source = RequestFacts(sent, (on, b"a", None))
     source.is_source = True
@@ -282,7 +294,7 @@ def test_a_condition_on_a_copys_source_also_limits_what_it_reveals():
 
 @pytest.mark.parametrize(("action", "error"), [(GET, None), ("s3:PutObject", REFUSED)])
 def test_the_source_of_a_copy_is_read_and_not_written(action, error):
-    on = bucket(allow(ME, action))
+    on = bucket_with(allow(ME, action))
     sent = request("PUT /copy", on, headers={"x-amz-copy-source": "bucket/a"})
     source = RequestFacts(sent, (on, b"a", None))
     source.is_source = True
@@ -290,15 +302,15 @@ def test_the_source_of_a_copy_is_read_and_not_written(action, error):
 
 
 def test_only_the_allowed_optional_actions_are_returned():
-    sent = request("GET /a", bucket(READS, allow(ME, "s3:GetObjectTagging")))
+    sent = request("GET /a", bucket_with(READS, allow(ME, "s3:GetObjectTagging")))
     assert allowed_options(RequestFacts(sent)) == ["s3:GetObjectTagging"]
 
 
-PERSONAL = bucket(allow("*", GET, "/${aws:username}/*"))
+PERSONAL = bucket_with(allow("*", GET, "/${aws:username}/*"))
 BINDINGS = {
     "variables": (PERSONAL, PLAIN_KEY, KEY_ID),
     "no signature": (PERSONAL, UNSIGNED, None),
-    "no variables": (bucket(READS), PLAIN_KEY, None),
+    "no variables": (bucket_with(READS), PLAIN_KEY, None),
 }
 
 
@@ -320,7 +332,7 @@ K2V = {
 
 @cases(("permission", "by", "allowed"), K2V)
 def test_the_permissions_for_k2v(permission, by, allowed):
-    sent = request("GET /a", bucket(permission=permission), by)
+    sent = request("GET /a", bucket_with(permission=permission), by)
     for name in ("READ", "WRITE", "OWNER"):
         error = outcome(check_permission, sent, sent.bucket, RequiredPermission[name])
         assert error == (None if name in allowed else REFUSED)
@@ -331,5 +343,5 @@ def test_the_permissions_for_k2v(permission, by, allowed):
 )
 def test_the_expected_owner_must_have_the_owner_permission(permission, error):
     header = "x-amz-expected-bucket-owner"
-    sent = request("GET /a", bucket(permission=permission), headers={header: KEY_ID})
+    sent = request("GET /a", bucket_with(permission=permission), headers={header: KEY_ID})
     assert outcome(check_owner, sent, sent.bucket, header) == error

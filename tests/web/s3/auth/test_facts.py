@@ -17,7 +17,7 @@ from tests.web.s3.auth.records import (
     PLAIN_KEY,
     UNSIGNED,
     Caller,
-    bucket,
+    bucket_with,
     cases,
     lww_map,
     member,
@@ -159,4 +159,4 @@ def test_the_tags_are_those_that_would_be_stored():
 def test_a_bucket_has_only_its_own_local_names():
     aliases = lww_map({"mine": BUCKET_ID.hex(), "other": OTHER_BUCKET_ID.hex()})
     caller = Caller(replace(PLAIN_KEY.key, local_aliases=aliases))
-    assert facts_of("GET /a", by=caller).local_names(bucket()) == ["mine"]
+    assert facts_of("GET /a", by=caller).local_names(bucket_with()) == ["mine"]

@@ -18,11 +18,11 @@ from garage_lite.web.s3.auth.lock_headers import (
     requested_lock,
 )
 from garage_lite.web.s3.protocol.errors import S3Error
-from tests.web.s3.auth.records import CLOCK, NOW_S, bucket, cases, outcome, request
+from tests.web.s3.auth.records import CLOCK, NOW_S, bucket_with, cases, outcome, request
 
 AT_MOST_A_DAY = {DOCUMENT: {}, MAX_RETENTION: 1}
-LIMITED = bucket(permission=Permission.WRITE, **AT_MOST_A_DAY)
-LIMITED_AND_OWNED = bucket(permission=Permission.ALL, **AT_MOST_A_DAY)
+LIMITED = bucket_with(permission=Permission.WRITE, **AT_MOST_A_DAY)
+LIMITED_AND_OWNED = bucket_with(permission=Permission.ALL, **AT_MOST_A_DAY)
 HELD = VersionLock(None, legal_hold=True)
 FOR_A_DAY = VersionLock(Retention(LockMode.COMPLIANCE, (NOW_S + 86_400) * 1000), None)
 
@@ -36,11 +36,11 @@ def until(day):
 
 
 LOCKS = {
-    "nothing": (bucket(), {}, NO_LOCK),
-    "no hold, without Object Lock": (bucket(), {LEGAL_HOLD: "OFF"}, NO_LOCK),
-    "a hold, without Object Lock": (bucket(), {LEGAL_HOLD: "ON"}, "InvalidRequest"),
+    "nothing": (bucket_with(), {}, NO_LOCK),
+    "no hold, without Object Lock": (bucket_with(), {LEGAL_HOLD: "OFF"}, NO_LOCK),
+    "a hold, without Object Lock": (bucket_with(), {LEGAL_HOLD: "ON"}, "InvalidRequest"),
     "no hold": (LIMITED, {LEGAL_HOLD: "OFF"}, VersionLock(None, legal_hold=False)),
-    "a hold without a maximum": (bucket(**{DOCUMENT: {}}), {LEGAL_HOLD: "ON"}, HELD),
+    "a hold without a maximum": (bucket_with(**{DOCUMENT: {}}), {LEGAL_HOLD: "ON"}, HELD),
     "a writer's hold": (LIMITED, {LEGAL_HOLD: "ON"}, "AccessDenied"),
     "an owner's hold": (LIMITED_AND_OWNED, {LEGAL_HOLD: "ON"}, HELD),
     "the maximum": (LIMITED, until("2030-01-02"), FOR_A_DAY),

@@ -204,6 +204,11 @@ def test_a_credential_may_have_slashes_in_its_key_and_a_long_region():
     assert fields == ("a/b", "20300101", region, "s3")
 
 
+def test_a_date_that_does_not_exist_is_refused():
+    headers = headers_v4("GET /b") | {"x-amz-date": "20301301T000000Z"}
+    assert verify(received("GET /b", headers)) == "AccessDenied"
+
+
 def test_a_path_may_be_signed_in_raw_utf8():
     assert verify(received("GET /b/%C3%A9", headers_v4("GET /b/é"))) == ACCEPTED
 
