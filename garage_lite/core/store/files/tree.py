@@ -282,7 +282,8 @@ def _is_file_path(key: bytes) -> bool:
 
 def _folders_first_seen(page: ListPage, top: bytes, start: ListMarker) -> list[bytes]:
     """Return the folders below `top` that lead to a page's keys, and that no earlier page has."""
-    innermost = {entry.key[: entry.key.rfind(b"/") + 1] for entry in page.entries}
+    keys = [entry.key for entry in page.entries]
+    innermost = {key if key.endswith(b"/") else parent_of(key) for key in keys}
     folders: set[bytes] = set()
     for folder in innermost:
         folders.update(path for path in paths_to(folder) if len(path) > len(top))

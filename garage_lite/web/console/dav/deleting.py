@@ -4,8 +4,8 @@ The file service checks the access key's right for each file, and the files go t
 bucket has one. An editor's own files and safety copies skip it (core/store/files/saving.py).
 
 A DELETE is refused if its conditions fail, if another program holds a lock, or if a save of the
-file has just failed. A folder that only looks empty on the drive is never deleted, because the
-person can't have seen what it holds.
+file has just failed. It is also refused for a folder that only looks empty on the drive, because
+the person can't have seen what it holds. Hidden files do go with a folder that has visible ones.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Issues, renews and ends locks. Without them, Finder and Office open a drive read-only.
 
-A lock on a free name creates an empty file, its *placeholder*, which never replaces another file.
+A lock on a free name creates an empty file, its *placeholder*. In the consistent mode, that write
+is conditional, and so replaces no file that arrives at the same moment.
 """
 
 from __future__ import annotations

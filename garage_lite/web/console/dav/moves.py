@@ -6,8 +6,9 @@ replaced stays as an old version or in the bin, if the bucket keeps versions. Fu
 client from destroying what the person did not mean to replace:
 
 - Clients repeat a request whose answer they have missed. A repetition must not delete what the
-  first request has moved, so it merges folders and replaces no file. The *note* of a transfer is
-  the stored record by which every node recognizes a repetition (core/workers/folders/notes.py).
+  first request has moved. Every node recognizes it by a stored *note*, and then merges folders and
+  replaces no file (core/workers/folders/notes.py). A single file gets no note if it is copied, if
+  its move may be a save, or if it replaces a file in the same folder.
 - A destination is deleted for a folder's files only if a preview finds that they all can follow.
 - A file never replaces a folder that is not empty.
 - The empty file that a LOCK or a failed upload has left is not moved onto a document.
@@ -334,7 +335,7 @@ async def _transfer_file(jobs: Jobs, transfer: _Transfer) -> None:
     if transfer.target.is_folder:  # The marker of the empty folder would hide the file.
         await delete_key(transfer.target)
     if _must_refuse_repetition(jobs.request, transfer, job):
-        # A note that counts as answered lapses by itself.
+        # As answered, the note of a move lapses by itself, and a copy keeps none.
         await draft.notes.write(is_answered=True)
     if job is not None:
         await jobs.finish(job)
@@ -357,7 +358,7 @@ async def _needs_job(jobs: Jobs, transfer: _Transfer, draft: Run) -> bool:
     """Return whether a file gets a job, which can outlast the request and moves share links."""
     if transfer.may_be_save:  # The history and the links stay with the document's name.
         return False
-    if not jobs.service.services.storage.tables.linearizable:  # A job needs conditional writes.
+    if not jobs.service.services.storage.tables.linearizable:  # Jobs need the consistent mode.
         return False
     if not await _may_take_long(transfer):
         moves_links = transfer.is_move and draft.shared_with()
