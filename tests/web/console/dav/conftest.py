@@ -1,10 +1,11 @@
-"""One node for all tests of a file, and a new bucket for each test."""
+"""A new bucket for each test: on a node that a file's tests share, or on a simulated one."""
 
 from contextlib import closing
 
 import pytest
 
 from tests.web.console.dav.client import Space
+from tests.web.console.dav.simulated import Box
 
 
 @pytest.fixture
@@ -17,3 +18,9 @@ def space(node):
 def without_bin(node):
     with closing(Space(node, versions=False)) as found:
         yield found
+
+
+@pytest.fixture
+def box():
+    with closing(Box()) as simulated:
+        yield simulated

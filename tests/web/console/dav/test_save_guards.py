@@ -1,0 +1,381 @@
+"""What a PUT replaces, and where the versions of a saved or deleted file end up."""
+
+from contextlib import closing
+
+import pytest
+
+from garage_lite.core.errors import DiskFull, Unavailable
+from garage_lite.core.model.buckets import Permission
+from garage_lite.core.model.former_names import drive_rename
+from garage_lite.core.store.files.tree import Tree
+from garage_lite.core.store.objects.service import Objects
+from tests.web.console.dav.client import EXPLORER, FINDER, date_body, digest
+from tests.web.console.dav.habits import AGENTS, DATE, WORD_LOCK, replay
+from tests.web.console.dav.simulated import Box
+
+
+def upload(dav, name, *contents):
+    for content in contents:
+        dav.ok("PUT", name, content)
+
+
+# --- saves
+
+
+@pytest.mark.parametrize("habit", AGENTS)
+def test_a_save_leaves_only_the_document_and_its_history(box, habit):
+    upload(box.dav, "a.doc", b"1", b"2")
+    replay(box.drive(AGENTS[habit]), habit, "a.doc", b"3")
+    histories = box.histories()
+    histories.pop("._a.doc", None)  # Finder keeps a file's attributes there.
+    assert histories == {"a.doc": [b"1", b"2", b"3"]}
+
+
+@pytest.mark.parametrize(
+    ("new", "versions", "moved", "may_be_safety_copy"),
+    [
+        ("a.txt~", 2, 1, True),
+        (".TemporaryItems/old.txt", 2, 1, True),
+        ("a.$$$", 16, 16, True),
+        ("a.$$$", 17, 1, True),
+        ("a.txt.html", 2, 2, False),
+    ],
+)
+def test_the_versions_that_a_rename_moves(box, new, versions, moved, may_be_safety_copy):
+    box.store(".TemporaryItems/other", "a.txt 2")
+    upload(box.dav, "a.txt", *[b"text"] * versions)
+    box.dav.ok("MOVE", "a.txt", to=new)
+    assert len(box.histories()[new]) == moved
+    assert drive_rename(box.version(new).attributes).record.may_be_safety_copy is may_be_safety_copy
+
+
+@pytest.mark.parametrize("other", ["b.$$$", ".TemporaryItems/b"])
+def test_a_rename_onto_another_file_makes_no_safety_copy(box, other):
+    upload(box.dav, "a.txt", b"1", b"2")
+    box.write(other, b"other")
+    box.dav.ok("MOVE", "a.txt", to=other)
+    assert drive_rename(box.version(other).attributes) is None
+    assert list(box.histories()) == [other]
+
+
+def test_the_next_save_returns_the_previous_safety_copy(box):
+    for content in (b"1", b"2"):
+        upload(box.dav, "a.txt", content)
+        box.dav.ok("MOVE", "a.txt", to="a.$$$")
+    assert box.histories() == {"a.txt": [b"1"], "a.$$$": [b"2"]}
+
+
+@pytest.mark.parametrize(
+    ("uploads", "expected"), [([], {"a.$$$": [b"1"]}), ([b"2"], {"a.txt": [b"1", b"2"]})]
+)
+def test_a_file_with_an_invented_name_returns_only_to_a_new_document(box, uploads, expected):
+    upload(box.dav, "a.txt", b"1")
+    box.dav.ok("MOVE", "a.txt", to="a.$$$")
+    upload(box.dav, "a.txt", *uploads)
+    box.dav.ok("DELETE", "a.$$$")
+    assert box.histories() == expected
+
+
+def test_a_file_with_an_invented_name_does_not_return_to_a_deleted_document(box):
+    upload(box.dav, "a.txt", b"1")
+    box.dav.ok("MOVE", "a.txt", to="a.$$$")
+    upload(box.dav, "a.txt", b"2")
+    box.dav.ok("DELETE", "a.txt")
+    box.dav.ok("DELETE", "a.$$$")
+    assert box.histories() == {"a.$$$": [b"1"], "a.txt": [b"2"]}
+
+
+@pytest.mark.parametrize(
+    ("deleted", "copy", "expected"),
+    [
+        ("a.tmp", "a.tmp", {"a.tmp": [b"deleted"], "a.txt": [b"1", b"2"]}),
+        ("a.txt", "a.$$$", {"a.txt": [b"deleted", b"1", b"2"]}),
+    ],
+)
+def test_a_save_leaves_earlier_deleted_files_under_their_names(box, deleted, copy, expected):
+    upload(box.dav, deleted, b"deleted")
+    box.dav.ok("DELETE", deleted)
+    upload(box.dav, "a.txt", b"1")
+    box.dav.ok("MOVE", "a.txt", to=copy)
+    upload(box.dav, "a.txt", b"2")
+    box.dav.ok("DELETE", copy)
+    assert box.histories() == expected
+
+
+def test_a_safety_copy_that_cannot_return_goes_to_the_bin(box):
+    box.store("a")
+    box.dav.ok("MOVE", "a", to="a~")
+    box.fail(Tree, "rename", DiskFull())
+    box.dav.ok("DELETE", "a~")
+    assert box.keys() == []
+    assert box.histories() == {"a~": [b"a"]}
+
+
+def test_a_move_to_another_bucket_is_no_save(box):
+    box.add_bucket("other")
+    upload(box.dav, "a.tmp", b"", b"1")
+    box.drive(top="").ok("MOVE", "bucket/a.tmp", to="other/a")
+    assert box.histories() == {"a.tmp": [b"", b"1"]}
+
+
+def test_a_bucket_without_versions_has_no_safety_copies():
+    with closing(Box(versions=False)) as box:
+        box.store("a")
+        box.dav.ok("MOVE", "a", to="a~")
+        assert not drive_rename(box.version("a~").attributes).record.may_be_safety_copy
+
+
+# --- deletions
+
+
+@pytest.mark.parametrize(
+    ("name", "contents"),
+    [("empty", [b""]), ("a.tmp", [b"text"]), ("~$a.doc", [b"text", *[WORD_LOCK] * 8])],
+)
+def test_a_persons_file_goes_to_the_bin(box, name, contents):
+    upload(box.dav, name, *contents)
+    box.dav.ok("DELETE", name)
+    assert box.keys() == []
+    assert box.histories() == {name: contents}
+
+
+def test_a_discarded_file_leaves_no_delete_marker(box):
+    box.store("~$a.docx")
+    upload(box.dav, "~$a.doc", WORD_LOCK)
+    box.dav.ok("DELETE", "~$a.doc")
+    box.dav.ok("MOVE", "new", to="~$a.docx", If=f"({box.dav.lock('new')})")
+    assert [entry.key for entry in box.entries()] == [b"~$a.docx"]
+
+
+def test_a_lock_file_that_cannot_be_read_goes_to_the_bin(box):
+    upload(box.dav, "~$a.doc", WORD_LOCK)
+    box.fail(Objects, "read", Unavailable())
+    box.dav.ok("DELETE", "~$a.doc")
+    assert box.histories() == {"~$a.doc": [WORD_LOCK]}
+
+
+def test_nothing_is_discarded_if_writers_are_not_recorded(box):
+    box.write("~$a.doc", WORD_LOCK)
+    box.suspend_versioning()
+    box.dav.ok("DELETE", "~$a.doc")
+    assert box.histories() == {"~$a.doc": [WORD_LOCK]}
+
+
+def test_a_placeholder_goes_to_the_bin_under_object_lock():
+    with closing(Box(object_lock=True)) as box:
+        box.store("a")
+        box.dav.ok("MOVE", "new.tmp", to="a", If=f"({box.dav.lock('new.tmp')})")
+        assert box.keys() == ["a"]
+        assert box.histories() == {"a": [b"a"], "new.tmp": [b""]}
+
+
+def test_a_key_that_may_no_longer_delete_cannot_discard_its_lock_file(box):
+    upload(box.dav, "~$a.doc", WORD_LOCK)
+    box.run(box.node.buckets.deny(box.id, box.key.id, Permission.WRITE))
+    assert box.dav.status("DELETE", "~$a.doc") == 403
+    assert box.keys() == ["~$a.doc"]
+
+
+@pytest.mark.parametrize("files", [[], [".TemporaryItems/a"]])
+def test_only_an_empty_temporary_folder_is_discarded(box, files):
+    box.dav.ok("MKCOL", ".TemporaryItems")
+    box.store(*files)
+    box.dav.ok("DELETE", ".TemporaryItems")
+    assert box.keys() == []
+    assert bool(box.histories()) is bool(files)
+
+
+# --- conditions
+
+
+@pytest.mark.parametrize("header", ["If_Match", "If", "If_Unmodified_Since"])
+@pytest.mark.parametrize(("method", "commit"), [("PUT", "write"), ("DELETE", "delete")])
+def test_a_condition_keeps_a_file_that_is_written_after_its_check(box, method, commit, header):
+    box.store("a")
+    seen = box.dav.ok("HEAD", "a").headers
+    values = {
+        "If_Match": seen["ETag"],
+        "If": f"([{seen['ETag']}])",
+        "If_Unmodified_Since": seen["Last-Modified"],
+    }
+    box.before(Tree, commit, lambda: box.write("a", b"newer"))
+    assert box.dav.status(method, "a", **{header: values[header]}) == 412
+    assert box.dav.ok("GET", "a").body == b"newer"
+
+
+def test_without_a_condition_the_last_upload_wins(box):
+    box.store("a")
+    box.before(Tree, "write", lambda: box.write("a", b"between"))
+    upload(box.dav, "a", b"last")
+    assert box.histories() == {"a": [b"a", b"between", b"last"]}
+
+
+@pytest.mark.parametrize(
+    ("status", "method", "path", "headers"),
+    [
+        (400, "PUT", "in/a", {"Content_Range": "bytes 0-0/7"}),
+        (400, "PUT", "in/a", {"Content_Encoding": "gzip"}),
+        (400, "PUT", "in/a", {"Transfer_Encoding": "gzip, chunked"}),
+        (400, "PUT", "in/a", {"Content_MD5": "A" * 22 + "=="}),
+        (400, "PUT", "in/a", {"Content_Length": 5}),
+        (400, "PUT", "in/a", {"X_Expected_Entity_Length": 5}),
+        (400, "PUT", "in/a", {"X_Expected_Entity_Length": "five"}),
+        (411, "PUT", "in/a", {"Content_Length": None}),
+        (413, "PUT", "in/a", {"X_Expected_Entity_Length": 10**18}),
+        (412, "PUT", "in/a", {"If_Unmodified_Since": DATE}),
+        (412, "PUT", "in/a", {"If": "</dav/missing/a> (Not <token>)"}),
+        (405, "PUT", "in/a/", {}),
+        (405, "PUT", "in", {}),
+        (409, "PUT", "missing/a", {}),
+        (405, "POST", "in/a", {}),
+        (405, "GET", "in", {}),
+        (404, "GET", "missing", {}),
+        (405, "MKCOL", "in/a", {}),
+        (409, "MKCOL", "in/a/b", {}),
+        (412, "MKCOL", "new", {"If_Match": "*"}),
+        (415, "MKCOL", "new", {"Content_Length": 10}),
+        pytest.param(414, "MKCOL", "x" * 1024, {}, id="long name"),
+        (403, "DELETE", "", {}),
+        (404, "DELETE", "missing", {}),
+        (400, "DELETE", "in", {"Depth": "0"}),
+        (412, "DELETE", "in", {"If_None_Match": "*"}),
+        (400, "PROPPATCH", "in/a", {}),
+        (400, "UNLOCK", "in/a", {}),
+    ],
+)
+def test_a_refused_request_changes_nothing(box, status, method, path, headers):
+    box.store("in/a")
+    assert box.dav.status(method, path, **headers) == status
+    assert box.keys() == ["in/a"]
+    assert box.histories() == {"in/a": [b"in/a"]}
+
+
+def test_unusual_requests_that_work(box):
+    box.dav.ok("PUT", "x" * 1024, iter([b"no length"]))
+    box.dav.ok("MOVE", "x" * 1024, to="a", Depth="0")
+    box.dav.ok("DELETE", "a", Depth="0")
+    assert box.keys() == []
+
+
+def test_the_date_of_a_file(box, monkeypatch):
+    dav = box.dav
+    box.store("in/a")
+    assert "X-OC-Mtime" not in dav.ok("PUT", "b", X_OC_Mtime="yesterday").headers
+    dav.ok("PUT", "b", X_OC_Mtime="1000000000")
+    dav.ok("PROPPATCH", "in", date_body(DATE))
+    dav.ok("PROPPATCH", "in/a", date_body(DATE))
+    dav.ok("PROPPATCH", "in/a", date_body("yesterday"))
+    assert dav.status("PROPPATCH", "missing", date_body(DATE)) == 404
+    monkeypatch.setattr(box.node.features, "may_store", lambda feature: False)
+    assert dav.status("PROPPATCH", "in/a", date_body("5")) == 403
+    assert {dav.ok("HEAD", name).headers["Last-Modified"] for name in ("in/a", "b")} == {DATE}
+
+
+# --- failed and challenged uploads
+
+
+def test_a_document_is_kept_until_its_failed_upload_is_repeated_with_content(box):
+    dav = box.dav
+    box.store("a~", "b")
+    box.fail(Tree, "write", DiskFull())
+    assert dav.status("PUT", "a", b"new") == 507
+    upload(dav, "a", b"")
+    assert dav.status("DELETE", "a~") == 403
+    assert dav.status("MOVE", "a", to="b") == 403
+    upload(dav, "a", b"new")
+    dav.ok("DELETE", "a~")
+
+
+@pytest.mark.parametrize(("agent", "status"), [(FINDER, 423), ("rclone", 503)])
+def test_finder_is_told_that_a_failing_node_is_busy(box, agent, status):
+    box.fail(Tree, "stat", Unavailable())
+    assert box.drive(agent).status("GET", "a") == status
+
+
+@pytest.mark.parametrize("pause_s", [0, 1])
+@pytest.mark.parametrize("chunks", [None, [b"who", b"le"]], ids=["length", "chunks"])
+def test_a_challenged_upload_must_be_repeated_whole(box, chunks, pause_s):
+    dav = box.dav
+    dav.pause_s = pause_s
+    box.store("a")
+    assert dav.send("PUT", dav.url("a"), chunks or b"whole").status == 401
+    assert [dav.status("PUT", "a", body) for body in (b"le", b"whole", b"")] == [400, 204, 204]
+
+
+def test_a_challenge_is_recognized_from_another_address(box):
+    url = box.dav.url("a")
+    box.store("a")
+    challenge = box.dav.send("PUT", url, b"whole").headers["WWW-Authenticate"]
+    login = digest(*box.dav.login, challenge, "PUT", url, number=1)
+    assert box.drive(address="127.0.0.2").send("PUT", url, Authorization=login).status == 400
+
+
+@pytest.mark.parametrize(("method", "body"), [("PUT", b""), ("PUT", [b""]), ("PROPFIND", b"<a/>")])
+def test_a_file_may_be_emptied_after_a_challenge_that_cut_nothing(box, method, body):
+    url = box.dav.url("a")
+    box.store("a")
+    challenge = box.dav.send(method, url, body).headers["WWW-Authenticate"]
+    login = digest(*box.dav.login, challenge, "PUT", url, number=1)
+    assert box.dav.send("PUT", url, Authorization=login).status == 204
+
+
+def test_the_nonce_of_an_empty_upload_tells_of_no_content(box):
+    url = box.dav.url("a")
+    challenge = box.dav.send("PUT", url).headers["WWW-Authenticate"]
+    login = digest(*box.dav.login, challenge, "PUT", url, number=1)
+    assert box.drive(address="127.0.0.2").send("PUT", url, Authorization=login).status == 201
+
+
+@pytest.mark.parametrize(("length", "repetition"), [(5, b"le"), (None, b"")])
+def test_a_challenged_body_counts_although_it_never_arrives(box, length, repetition):
+    dav = box.dav
+    dav.pause_s = 10
+    box.store("a")
+    assert dav.send("PUT", dav.url("a"), [b""], Content_Length=length).status == 401
+    assert dav.status("PUT", "a", repetition) == 400
+
+
+def test_a_challenged_body_that_breaks_off_counts(box):
+    dav = box.dav
+
+    def chunks():
+        yield b"whole"
+        dav.last_request.content.set_exception(ConnectionResetError())
+
+    assert dav.send("PUT", dav.url("a"), chunks()).status == 401
+    assert dav.status("PUT", "a", b"le") == 400
+
+
+@pytest.mark.parametrize(
+    ("agent", "name", "body", "status"),
+    [
+        (EXPLORER, "new", b"", 201),
+        (EXPLORER, "new", b"le", 400),
+        (EXPLORER, "existing", b"", 400),
+        ("rclone", "new", b"", 400),
+    ],
+)
+def test_only_windows_may_begin_again_with_an_empty_new_file(box, agent, name, body, status):
+    dav = box.drive(agent)
+    box.store("existing")
+    challenge = dav.send("PUT", dav.url(name), b"whole").headers["WWW-Authenticate"]
+    login = digest(*dav.login, challenge, "PUT", dav.url(name))
+    assert dav.send("PUT", dav.url(name), body, Authorization=login).status == status
+
+
+def test_an_upload_leaves_room_for_the_renames_of_its_save(box, monkeypatch):
+    tables = box.node.tables
+    space = tables.replica.space
+    space.limit = space.used_bytes + 300_000
+    box.dav.ok("PUT", "a", b"small")
+    assert box.dav.status("PUT", "a", bytes(100_000)) == 507
+
+    # In a cluster, other nodes may store the file. The refusal below shows that the write began.
+    monkeypatch.setattr(tables, "single_node", False)
+    box.fail(Tree, "write", Unavailable())
+    assert box.dav.status("PUT", "a", bytes(100_000)) == 503
+
+
+def test_an_upload_works_on_a_node_that_does_not_measure_its_disk(box, monkeypatch):
+    monkeypatch.setattr(box.node.tables.replica, "space", None)
+    box.dav.ok("PUT", "a", b"new")
