@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.store.files.saving_rules import is_safety_copy_name
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.tree import Name
+from garage_lite.core.text.normalize import composed
 
 SAVE_HAS_FAILED: Final = "Saving this file has just failed, so it is kept for one minute."
 _KEPT_SECONDS: Final = 60
@@ -28,6 +29,11 @@ class _Failure(NamedTuple):
     at_s: float
 
 
+def _path_of(name: Name) -> bytes:
+    """Return a path in its composed Unicode form. An upload can fail before its form is known."""
+    return composed(name.path.decode()).encode()
+
+
 class FailedUploads:
     """The latest uploads that have failed on one node."""
 
@@ -35,12 +41,12 @@ class FailedUploads:
         self._failures = deque[_Failure](maxlen=_REMEMBERED_MAX)
 
     def add(self, key_id: str, name: Name, now_s: float) -> None:
-        self._failures.append(_Failure(key_id, name.files.bucket.id, name.path, now_s))
+        self._failures.append(_Failure(key_id, name.files.bucket.id, _path_of(name), now_s))
 
     def forget(self, key_id: str, name: Name, now_s: float) -> None:
         """Forget an access key's failures to upload a file, because it has now succeeded."""
         for failure in self._recent_beside(key_id, name, now_s):
-            if failure.path == name.path:
+            if failure.path == _path_of(name):
                 self._failures.remove(failure)
 
     def forbids_deleting(self, key_id: str, name: Name, now_s: float) -> bool:
@@ -49,9 +55,9 @@ class FailedUploads:
             return False
         for failure in self._recent_beside(key_id, name, now_s):
             # The upload was for this file, or for a temporary one such as `a.doc.partial`.
-            if failure.path.startswith(name.path):
+            if failure.path.startswith(_path_of(name)):
                 return True
-            if is_safety_copy_name(name.path, document=failure.path):
+            if is_safety_copy_name(_path_of(name), document=failure.path):
                 return True
         return False
 
@@ -60,7 +66,7 @@ class FailedUploads:
         if source.has_content or not target.has_content:
             return False
         failures = self._recent_beside(key_id, source, now_s)
-        return any(failure.path == source.path for failure in failures)
+        return any(failure.path == _path_of(source) for failure in failures)
 
     def _recent_beside(self, key_id: str, name: Name, now_s: float) -> list[_Failure]:
         """Return an access key's failures of the last minute in the folder that has this name."""
@@ -70,5 +76,5 @@ class FailedUploads:
             if now_s - failure.at_s < _KEPT_SECONDS
             and failure.key_id == key_id
             and failure.bucket == name.files.bucket.id
-            and parent_of(failure.path) == parent_of(name.path)
+            and parent_of(failure.path) == parent_of(_path_of(name))
         ]

@@ -379,3 +379,23 @@ def test_an_upload_leaves_room_for_the_renames_of_its_save(box, monkeypatch):
 def test_an_upload_works_on_a_node_that_does_not_measure_its_disk(box, monkeypatch):
     monkeypatch.setattr(box.node.tables.replica, "space", None)
     box.dav.ok("PUT", "a", b"new")
+
+
+@pytest.mark.parametrize("check", ["locate", "require_write"])
+@pytest.mark.parametrize(
+    ("stored", "spelled"), [("a", "a"), ("caf\u00e9", "cafe\u0301"), ("cafe\u0301", "caf\u00e9")]
+)
+def test_a_document_is_kept_if_the_node_fails_before_it_reads_an_upload(
+    box, check, stored, spelled
+):
+    box.store(stored)
+    box.fail(Tree, check, Unavailable())
+    assert box.dav.status("PUT", spelled, b"new") == 503
+    assert box.dav.status("DELETE", spelled) == 403
+    upload(box.dav, spelled, b"new")
+    box.dav.ok("DELETE", spelled)
+
+
+def test_an_upload_fails_as_unavailable_if_its_bucket_cannot_be_looked_up(box):
+    box.fail(type(box.node.catalog), "fetch_latest", Unavailable())
+    assert box.drive(top="").status("PUT", "unknown/a", b"new") == 503
