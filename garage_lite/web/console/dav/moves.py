@@ -22,6 +22,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.errors import PreconditionFailed, QuotaExceeded
 from garage_lite.core.limits import MIB
+from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.saving_rules import Occasion
@@ -331,7 +332,7 @@ async def _transfer_file(jobs: Jobs, transfer: _Transfer) -> None:
         job = await jobs.start(work)
         await jobs.wait(job)
     else:
-        await _transfer_without_job(transfer)
+        await _transfer_without_job(jobs.request, transfer)
     if transfer.target.is_folder:  # The marker of the empty folder would hide the file.
         await delete_key(transfer.target)
     if _must_refuse_repetition(jobs.request, transfer, job):
@@ -382,9 +383,19 @@ async def _may_take_long(transfer: _Transfer) -> bool:
     return bool(is_encrypted) and version.size > _ENCRYPTED_BYTES_MAX
 
 
-async def _transfer_without_job(transfer: _Transfer) -> None:
+def _has_other_content(located: Name, newest: ObjectVersion) -> bool:
+    """Return whether a name now has a file with another ETag than when it was located."""
+    if not newest.has_data:
+        return False
+    return located.version is None or located.version.etag_text != newest.etag_text
+
+
+async def _transfer_without_job(request: DavRequest, transfer: _Transfer) -> None:
+    """Move or copy a file. If the request tests an ETag, a destination that has changed stays."""
     source = transfer.source
     target = transfer.target
+    if request.tests_etag:
+        source.files.keeps = lambda _incoming, newest: _has_other_content(target, newest)
     if transfer.is_move:
         await saving.move(source, target, type_headers(target), replace=transfer.may_replace)
     else:

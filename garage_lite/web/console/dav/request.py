@@ -153,12 +153,16 @@ class DavRequest:
     def _if_tests(self) -> list[StateTest]:
         return [test for state_list in self._if_lists for test in state_list.tests]
 
+    @property
+    def tests_etag(self) -> bool:
+        """Whether the If header tests the ETag of any resource."""
+        return any(test.is_etag for test in self._if_tests)
+
     def condition(self, name: Name) -> WriteCondition | None:
         """Return what the store must check again when it commits a change of this file."""
         stated = stated_condition(self.header)
-        tests_etag = any(test.is_etag for test in self._if_tests)
-        tests_date = bool(self.header("if-unmodified-since"))
-        return condition_at_commit(stated, name.version, has_other_tests=tests_etag or tests_date)
+        has_other_tests = self.tests_etag or bool(self.header("if-unmodified-since"))
+        return condition_at_commit(stated, name.version, has_other_tests=has_other_tests)
 
     async def check_conditions(self, name: Name, destination: Name | None = None) -> None:
         """Raise PreconditionFailed unless the conditions of a change hold.

@@ -513,3 +513,33 @@ def test_dropping_a_placeholder_needs_the_right_to_delete_it(box):
     box.set_policy(deny("*", "s3:DeleteObject", "/new"))
     assert box.dav.status("MOVE", "new", to="a", If=f"({token})") == 403
     assert box.keys() == ["a", "new"]
+
+
+# --- conditions on the destination
+
+
+@pytest.mark.parametrize("method", ["MOVE", "COPY"])
+@pytest.mark.parametrize(
+    ("name", "test", "written", "status", "result"),
+    [
+        pytest.param("b", "[{}]", b"newer", 423, b"newer", id="changed"),
+        pytest.param("b", "[{}]", b"b", 204, b"a", id="the same content"),
+        pytest.param("free", "Not [{}]", b"b", 423, b"b", id="created"),
+        pytest.param("b", "Not <token>", b"newer", 204, b"a", id="no test of the ETag"),
+    ],
+)
+def test_a_destinations_etag_must_hold_at_the_write(
+    box, method, name, test, written, status, result
+):
+    box.store("a", "b")
+    etag = box.dav.ok("HEAD", "b").headers["ETag"]
+    condition = f"<{box.dav.url(name)}> ({test.format(etag)})"
+    box.before(Tree, method.lower(), lambda: box.write(name, written))
+    assert box.dav.status(method, "a", to=name, If=condition) == status
+    assert box.dav.ok("GET", name).body == result
+
+
+def test_a_conditional_move_can_take_the_name_of_a_file_in_the_bin(box):
+    box.store("a", "b")
+    box.dav.ok("DELETE", "b")
+    box.dav.ok("MOVE", "a", to="b", If=f"([{box.dav.ok('HEAD', 'a').headers['ETag']}])")
