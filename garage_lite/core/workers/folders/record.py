@@ -10,7 +10,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.records import stored
 from garage_lite.core.store.files.bin import BinSelection
-from garage_lite.core.store.files.following import Fate
+from garage_lite.core.store.files.following_rules import Fate
 from garage_lite.core.store.files.principal import Kind as PrincipalKind
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.selection import Selection

@@ -424,8 +424,8 @@ class Restoring(Task):
     async def authorize(self, item: Item) -> None:
         """Raise AccessDenied if a prefix alone refuses the restore. Each file is decided as well.
 
-        A row of the bin can be the whole bucket, or a folder above those of a member's grants. For
-        such a prefix, it is enough that the person may list some versions below it.
+        A prefix can be the whole bucket, or a folder above those of a member's grants. It is then
+        enough that the person may list some versions below it.
         """
         self.files.rights.listable(item.source, LIST_VERSIONS)
         if item.source and self.files.rights.may_list(item.source):

@@ -11,7 +11,7 @@ from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.model.access.settings import compiled, policy_document
 from garage_lite.core.model.accounts import Account, Level
 from garage_lite.core.store.files.effects import Comparison
-from garage_lite.core.store.files.following import Fate
+from garage_lite.core.store.files.following_rules import Fate
 from garage_lite.core.wire.features import Feature
 from tests.core.workers.folders.household import (
     SHARED,

@@ -14,7 +14,7 @@ from garage_lite.core.errors import AccessDenied
 from garage_lite.core.model.access.actions import LISTINGS, ON_OBJECTS
 from garage_lite.core.model.access.settings import compiled, policy_document
 from garage_lite.core.model.accounts import Level
-from garage_lite.core.store.files.following import Fate
+from garage_lite.core.store.files.following_rules import Fate
 from garage_lite.core.store.files.principal import Client, Kind, Principal
 from garage_lite.core.store.files.rights import Rights
 from tests.core.workers.folders.household import Household, simulated, single_node
