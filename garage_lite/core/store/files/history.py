@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion
+from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion, PreconditionFailed
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.model.ordering import Search
@@ -24,6 +24,7 @@ from garage_lite.core.store.files.indexed import indexed_bin
 from garage_lite.core.store.files.transfer import Transfers
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
 from garage_lite.core.store.objects.delete import DeleteKey
+from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.versions.deleted import (
     DeletedObject,
     DeletedPage,
@@ -179,12 +180,33 @@ class History(Transfers):
         that the user saw. Raises NoSuchVersion if it has another.
         """
         await self.authorize(self.rights.facts("DeleteObject", key, version_id))
-        objects = self.store.objects
+        condition = None
         if version_id == NULL_VERSION_ID:
-            with suppress(NoSuchKey):  # A delete marker has no content to lose.
-                version = await objects.head(self.bucket.id, key, version_id)
-                if version.mtime_ms != mtime_ms:
-                    raise NoSuchVersion
-        removed = await objects.delete(self.bucket, key, version_id)
+            condition = await self._check_null_version(key, mtime_ms)
+        try:
+            removed = await self.store.objects.delete(
+                self.bucket, key, version_id, condition=condition
+            )
+        except PreconditionFailed as error:
+            raise NoSuchVersion from error
         if removed.delete_marker:
             self._report_restored(key)
+
+    async def _check_null_version(self, key: bytes, mtime_ms: object) -> WriteCondition | None:
+        """Raise NoSuchVersion if the version "null" is gone, or has content with another date.
+
+        Otherwise return the condition that the key has not been written since, because a new file
+        could take over the id. Return None if the consistency mode has no conditional writes.
+        """
+        objects = self.store.objects
+        # This is read first, so that the condition also notices a write between the two reads.
+        newest = await objects.newest(self.bucket.id, key)
+        if newest is None:
+            raise NoSuchVersion
+        with suppress(NoSuchKey):  # A delete marker has no content to lose.
+            version = await objects.head(self.bucket.id, key, NULL_VERSION_ID)
+            if version.mtime_ms != mtime_ms:
+                raise NoSuchVersion
+        if not objects.storage.tables.linearizable:
+            return None
+        return WriteCondition(if_version=newest)
