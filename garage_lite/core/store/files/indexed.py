@@ -49,7 +49,7 @@ class ComparedAnswers:
         for entry, count in votes.items():
             if count == len(answers):
                 self._agreed.append(entry)
-            elif count < len(answers):
+            else:
                 self.disputed.add(entry.key)
 
     def _is_comparable(self, entry: Ranked) -> bool:
