@@ -13,10 +13,11 @@ from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.files.watched import Watched, is_rename_part_of_loss
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.requests import PutRequest, WriteCondition
+from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.versions.deleted import FIRST
 from garage_lite.core.store.versions.rename_plan import Options
-from tests.core.store.files.home import EVERYTHING, deny
+from tests.core.store.files.home import EVERYTHING, SSE_C, deny
 from tests.core.store.files.home import home as home
 from tests.support.objects import Bytes, open_upload
 
@@ -221,6 +222,45 @@ async def test_a_copy_onto_itself_is_no_loss_and_may_bring_back_a_version(home, 
         await Watched.of(device).copy_object(CopyRequest(source, home.bucket, b"a", headers=()))
         assert reports.stored.call_count == returned
     assert reports.lost == []
+
+
+OWN_KEY = SSE_C["customer_key"]
+OTHER_KEY = CustomerKey.checked(b"1" * 32, "GoDL8oWeAZVZNl1r5Hh5Tg==")
+
+
+@pytest.mark.parametrize(
+    ("old_key", "new_key", "is_lost"),
+    [
+        pytest.param(None, OTHER_KEY, True, id="encrypted"),
+        pytest.param(OWN_KEY, OTHER_KEY, True, id="another key"),
+        pytest.param(OWN_KEY, OWN_KEY, False, id="the same key"),
+        pytest.param(OWN_KEY, None, False, id="decrypted"),
+    ],
+)
+@pytest.mark.parametrize("way", ["onto itself", "copy and delete", "in parts and delete"])
+async def test_a_copy_that_needs_a_new_customer_key_loses_the_file(
+    home, device, reports, way, old_key, new_key, is_lost
+):
+    original = await home.store(b"a", customer_key=old_key)
+    if way == "in parts and delete":
+        Watched.of(device).copied(home.bucket.id, original, b"new")
+        await home.store(b"new", customer_key=new_key)
+    else:
+        source = CopySource(home.bucket.id, b"a", customer_key=old_key, authorize=None)
+        name = b"a" if way == "onto itself" else b"new"
+        request = CopyRequest(source, home.bucket, name, customer_key=new_key)
+        await Watched.of(device).copy_object(request)
+    if way != "onto itself":
+        await device.delete([b"a"])
+    assert bool(reports.lost) == is_lost
+
+
+async def test_the_same_content_is_lost_under_a_customer_key_only(home, device, reports):
+    source = CopySource(home.bucket.id, b"a", authorize=None)
+    await Watched.of(device).copy_object(CopyRequest(source, home.bucket, b"new", sse_s3=True))
+    await device.delete([b"a"])
+    await Watched.of(device).put(PutRequest(home.bucket, b"b", Bytes(b"B"), customer_key=OTHER_KEY))
+    assert reports.lost == ["replaced b"]
 
 
 async def test_each_way_out_of_the_bin_is_reported(home, device, reports):
