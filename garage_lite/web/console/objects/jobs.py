@@ -30,7 +30,7 @@ from aiohttp import web
 from garage_lite.core.errors import DiskUnavailable, OperationAborted
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.effects import Comparison, Party, devices_at, party_of
-from garage_lite.core.store.files.following import LOWERED, Fate, Plan
+from garage_lite.core.store.files.following_rules import LOWERED, Fate, Plan
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
