@@ -1,10 +1,12 @@
 """Which files, names and sizes a member or a link gets to see."""
 
+from dataclasses import replace
 from functools import partial
 
 import pytest
 
 from garage_lite.core.errors import AccessDenied
+from garage_lite.core.model.access.settings import OWNERSHIP, Ownership
 from garage_lite.core.model.objects import thumbnail_of
 from garage_lite.core.model.ordering import Order, Search
 from garage_lite.core.model.thumbnail_images import jpeg_size
@@ -109,6 +111,8 @@ async def test_a_link_lists_only_what_it_can_read(home):
 
 
 async def test_a_link_hides_a_file_that_is_denied_by_its_name_alone(home):
+    without_acls = home.bucket.documents.set(OWNERSHIP, Ownership.ENFORCED.value, 2)
+    await home.keep_bucket(replace(home.bucket, documents=without_acls))
     await store_all(home, b"a", b"b")
     link = home.link(await home.member(EVERYTHING, deny("GetObject", "home/a")))
     assert keys_of((await link.list_folder(b"")).entries) == [b"b"]
