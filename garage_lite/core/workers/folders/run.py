@@ -79,6 +79,8 @@ RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 60.0
 NAMED_MAX: Final = 50
 """Maximum grants and links that a report names."""
+SETTLING_US: Final = 60_000_000
+"""If settling is delayed for longer, someone may have shared a later folder with the old name."""
 
 
 class _Stopped(Exception):
@@ -490,18 +492,37 @@ class Run:
         if record.stop is not None and not record.may_have_changed_files:
             # No grant may follow. In a merge, it would open only the destination's other files.
             record.fates = {UNPLANNED: Fate.STAYS}
+        if record.phase is Phase.SETTLING:
+            # The node has been down since the last file moved. A grant or link that the plan does
+            # not know may belong to a later folder with the old name.
+            record.fates[UNPLANNED] = Fate.STAYS
+        due_us = self._services.store.clock.monotonic_us() + SETTLING_US
         # The phase is saved first, so that no restart moves a later folder with the old name.
         await self._enter(Phase.SETTLING)
         earlier_notes = self._following().notes()
-        outcomes = await self._step(
-            lambda: self._following().finish(record.fates, is_complete=record.stop is None)
-        )
+        outcomes = await self._step(partial(self._finish_following, due_us))
         record.access = _not_followed(outcomes)
         if record.may_have_changed_files:
             with suppress(NoSuchBucket):
                 left = await self._step(partial(self.left_behind, Plan()))
                 record.left_behind = [left.readers, left.days] if left else None
         await self._step(partial(self._record_what_is_left, earlier_notes))
+
+    async def _finish_following(self, due_us: int) -> Mapping[Follower, str]:
+        """Move the grants and links, except those that may belong to a later folder by now.
+
+        `due_us` is the time on the monotonic clock after which this step counts as delayed.
+        """
+        record = self.record
+        assert self._claims is not None
+        if record.stop is not None and self._claims.is_overruled(record.id):
+            # A job that has stopped takes no step in which it would notice this. The other node has
+            # dealt with its grants, and the two names may no longer be parts of one folder.
+            record.fates = {UNPLANNED: Fate.STAYS}
+            record.unmerged = []
+        elif self._services.store.clock.monotonic_us() > due_us:
+            record.fates[UNPLANNED] = Fate.STAYS
+        return await self._following().finish(record.fates, is_complete=record.stop is None)
 
     async def _settle_overruled(self) -> None:
         """End a move whose place another node has taken, and change only the grants it had begun.
