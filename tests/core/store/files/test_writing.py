@@ -16,7 +16,7 @@ DECOMPOSED = "e\u0301".encode()
 IN_THE_WAY = "PreconditionFailed"
 
 
-async def upload(files, key, **options):
+async def try_write(files, key, **options):
     return await outcome(files.write(key, Bytes(b"new"), (), **options))
 
 
@@ -25,7 +25,7 @@ async def test_a_reader_changes_nothing(home):
     begun = await home.admin.begin_upload(b"a", "", ())
     part = await home.admin.write_part(b"a", begun, 1, Bytes(b"new"))
     reader = await home.member(allow("Get*"), allow("List*"))
-    assert await upload(reader, b"a") == "denied"
+    assert await try_write(reader, b"a") == "denied"
     assert await outcome(reader.set_date(b"a", version, 0)) == "denied"
     assert await outcome(reader.begin_upload(b"a", "", ())) == "denied"
     assert await outcome(reader.write_part(b"a", begun, 2, Bytes(b""))) == "denied"
@@ -48,43 +48,43 @@ async def test_who_may_ask_whether_a_name_is_taken(home, action, expected):
 async def test_a_clients_condition_holds_and_needs_the_right_to_read(home):
     await home.store(b"a")
     condition = WriteCondition(if_match='"other"')
-    assert await upload(home.admin, b"a", condition=condition) == IN_THE_WAY
+    assert await try_write(home.admin, b"a", condition=condition) == IN_THE_WAY
     writer = await home.member(EVERYTHING, deny("GetObject"))
-    assert await upload(writer, b"a", condition=condition) == "denied"
+    assert await try_write(writer, b"a", condition=condition) == "denied"
     assert await outcome(writer.delete([b"a"], condition)) == "denied"
 
 
 async def test_an_upload_replaces_only_the_listed_files(home):
-    assert await upload(home.admin, b"a", replaces=[], token="first") == "done"
-    assert await upload(home.admin, b"a", replaces=["other"]) == IN_THE_WAY
-    assert await upload(home.admin, b"a", replaces=["first"]) == "done"
-    assert await upload(home.admin, b"a", replaces=["first"]) == IN_THE_WAY
-    assert await upload(home.admin, b"a", replaces=None) == "done"
+    assert await try_write(home.admin, b"a", replaces=[], token="first") == "done"
+    assert await try_write(home.admin, b"a", replaces=["other"]) == IN_THE_WAY
+    assert await try_write(home.admin, b"a", replaces=["first"]) == "done"
+    assert await try_write(home.admin, b"a", replaces=["first"]) == IN_THE_WAY
+    assert await try_write(home.admin, b"a", replaces=None) == "done"
 
 
 async def test_another_unicode_form_of_the_name_is_always_in_the_way(home):
     version = await home.store(DECOMPOSED)
-    assert await upload(home.admin, COMPOSED, replaces=[token_of(version)]) == IN_THE_WAY
+    assert await try_write(home.admin, COMPOSED, replaces=[token_of(version)]) == IN_THE_WAY
 
 
 @pytest.mark.parametrize("exists", [False, True])
 async def test_a_file_that_arrives_just_before_the_commit_stays(home, exists):
     replaces = [token_of(await home.store(b"a"))] if exists else []
     before_next_call(home.tables.active, "compare_and_set", lambda: home.store(b"a", b"later"))
-    assert await upload(home.admin, b"a", replaces=replaces) == IN_THE_WAY
+    assert await try_write(home.admin, b"a", replaces=replaces) == IN_THE_WAY
     assert await home.get(b"a") == b"later"
 
 
 async def test_another_unicode_form_that_arrives_during_the_upload_is_in_the_way(home):
     before_next_call(home.objects, "put", lambda: home.store(DECOMPOSED))
-    assert await upload(home.admin, COMPOSED, replaces=[]) == IN_THE_WAY
+    assert await try_write(home.admin, COMPOSED, replaces=[]) == IN_THE_WAY
 
 
 async def test_without_conditional_writes_the_name_is_checked_after_the_body(home):
     home.forbid_conditional_writes()
-    assert await upload(home.admin, b"free", replaces=[]) == "done"
+    assert await try_write(home.admin, b"free", replaces=[]) == "done"
     before_next_call(home.objects, "put", lambda: home.store(b"a", b"later"))
-    assert await upload(home.admin, b"a", replaces=[]) == IN_THE_WAY
+    assert await try_write(home.admin, b"a", replaces=[]) == IN_THE_WAY
 
 
 async def test_an_upload_in_parts_is_checked_at_both_ends_and_can_be_repeated(home):
