@@ -29,12 +29,12 @@ _may_match_an_etag: Final = re.compile(r"\*|[0-9a-f]{32}").search
 def _with_compared_date(header: Header, version: ObjectVersion) -> ObjectVersion:
     """Return the version with the date that the request's conditions are compared with.
 
-    That is the shown date. But if If-Unmodified-Since names another one, the client may not know
-    this version, and so the upload counts as a change too.
+    That is the shown date if the header If-Unmodified-Since names exactly that. Otherwise the
+    client may not know this version, and so its upload counts as a change too.
     """
     shown_ms = file_date_ms(version.headers, version.mtime_ms)
     unmodified_since_s = parse_http_date(header("if-unmodified-since"))
-    if unmodified_since_s is None or unmodified_since_s == shown_ms // 1000:
+    if unmodified_since_s == shown_ms // 1000:
         return version._replace(mtime_ms=shown_ms)
     return version._replace(mtime_ms=max(shown_ms, version.mtime_ms))
 

@@ -260,7 +260,7 @@ def test_the_unicode_form_that_an_upload_writes(box, stored, agent, path, writte
 
 
 def test_a_folder_is_found_below_one_that_the_key_may_not_know(box):
-    folders = [f"a/{CAFE}/b/", f"c/d/{CAFE}/"]
+    folders = [f"a/{CAFE}/b/", f"a/{MAC_CAFE}/", f"c/d/{CAFE}/"]
     box.store(*(folder + CAFE for folder in folders))
     box.set_policy(allow("*", "s3:ListBucket", "", StringEquals={"s3:prefix": folders}))
     dav = box.drive(key=box.new_key(Permission.NONE))

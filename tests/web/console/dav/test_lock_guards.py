@@ -190,3 +190,8 @@ def test_a_lock_in_a_folder_that_has_gone_does_not_bind_a_file_of_that_name(box)
     box.dav.lock("in/a")
     box.run(box.node.objects.delete(box.node.catalog.bucket_by_id(box.id), b"in/a"))
     box.dav.ok("DELETE", "in", If=f"({box.dav.lock('in')})")
+
+
+def test_a_stored_file_can_be_locked_although_its_name_is_too_long_for_a_new_one(box):
+    box.store("x" * 1025)
+    box.dav.lock("x" * 1025)

@@ -325,6 +325,7 @@ def test_a_job_needs_the_right_at_its_start(box):
     box.before(jobs.Jobs, "start", lambda: box.set_policy(deny("*", "s3:DeleteObject", "/old/")))
     assert box.dav.status("DELETE", "old") == 403
     assert box.keys() == ["old/a"]
+    assert box.jobs.records() == []
 
 
 def test_a_repeated_deletion_also_deletes_what_was_added(box):
