@@ -14,7 +14,7 @@ from tests.web.console.dav.habits import AGENTS, DATE, WORD_LOCK, replay
 from tests.web.console.dav.simulated import Box
 
 
-def upload(dav, name, *contents):
+def put_versions(dav, name, *contents):
     for content in contents:
         dav.ok("PUT", name, content)
 
@@ -24,7 +24,7 @@ def upload(dav, name, *contents):
 
 @pytest.mark.parametrize("habit", AGENTS)
 def test_a_save_leaves_only_the_document_and_its_history(box, habit):
-    upload(box.dav, "a.doc", b"1", b"2")
+    put_versions(box.dav, "a.doc", b"1", b"2")
     replay(box.drive(AGENTS[habit]), habit, "a.doc", b"3")
     histories = box.histories()
     histories.pop("._a.doc", None)  # Finder keeps a file's attributes there.
@@ -43,7 +43,7 @@ def test_a_save_leaves_only_the_document_and_its_history(box, habit):
 )
 def test_the_versions_that_a_rename_moves(box, new, versions, moved, may_be_safety_copy):
     box.store(".TemporaryItems/other", "a.txt 2")
-    upload(box.dav, "a.txt", *[b"text"] * versions)
+    put_versions(box.dav, "a.txt", *[b"text"] * versions)
     box.dav.ok("MOVE", "a.txt", to=new)
     assert len(box.histories()[new]) == moved
     assert drive_rename(box.version(new).attributes).record.may_be_safety_copy is may_be_safety_copy
@@ -51,7 +51,7 @@ def test_the_versions_that_a_rename_moves(box, new, versions, moved, may_be_safe
 
 @pytest.mark.parametrize("other", ["b.$$$", ".TemporaryItems/b"])
 def test_a_rename_onto_another_file_makes_no_safety_copy(box, other):
-    upload(box.dav, "a.txt", b"1", b"2")
+    put_versions(box.dav, "a.txt", b"1", b"2")
     box.write(other, b"other")
     box.dav.ok("MOVE", "a.txt", to=other)
     assert drive_rename(box.version(other).attributes) is None
@@ -60,7 +60,7 @@ def test_a_rename_onto_another_file_makes_no_safety_copy(box, other):
 
 def test_the_next_save_returns_the_previous_safety_copy(box):
     for content in (b"1", b"2"):
-        upload(box.dav, "a.txt", content)
+        put_versions(box.dav, "a.txt", content)
         box.dav.ok("MOVE", "a.txt", to="a.$$$")
     assert box.histories() == {"a.txt": [b"1"], "a.$$$": [b"2"]}
 
@@ -69,17 +69,17 @@ def test_the_next_save_returns_the_previous_safety_copy(box):
     ("uploads", "expected"), [([], {"a.$$$": [b"1"]}), ([b"2"], {"a.txt": [b"1", b"2"]})]
 )
 def test_a_file_with_an_invented_name_returns_only_to_a_new_document(box, uploads, expected):
-    upload(box.dav, "a.txt", b"1")
+    put_versions(box.dav, "a.txt", b"1")
     box.dav.ok("MOVE", "a.txt", to="a.$$$")
-    upload(box.dav, "a.txt", *uploads)
+    put_versions(box.dav, "a.txt", *uploads)
     box.dav.ok("DELETE", "a.$$$")
     assert box.histories() == expected
 
 
 def test_a_file_with_an_invented_name_does_not_return_to_a_deleted_document(box):
-    upload(box.dav, "a.txt", b"1")
+    put_versions(box.dav, "a.txt", b"1")
     box.dav.ok("MOVE", "a.txt", to="a.$$$")
-    upload(box.dav, "a.txt", b"2")
+    put_versions(box.dav, "a.txt", b"2")
     box.dav.ok("DELETE", "a.txt")
     box.dav.ok("DELETE", "a.$$$")
     assert box.histories() == {"a.$$$": [b"1"], "a.txt": [b"2"]}
@@ -93,11 +93,11 @@ def test_a_file_with_an_invented_name_does_not_return_to_a_deleted_document(box)
     ],
 )
 def test_a_save_leaves_earlier_deleted_files_under_their_names(box, deleted, copy, expected):
-    upload(box.dav, deleted, b"deleted")
+    put_versions(box.dav, deleted, b"deleted")
     box.dav.ok("DELETE", deleted)
-    upload(box.dav, "a.txt", b"1")
+    put_versions(box.dav, "a.txt", b"1")
     box.dav.ok("MOVE", "a.txt", to=copy)
-    upload(box.dav, "a.txt", b"2")
+    put_versions(box.dav, "a.txt", b"2")
     box.dav.ok("DELETE", copy)
     assert box.histories() == expected
 
@@ -113,7 +113,7 @@ def test_a_safety_copy_that_cannot_return_goes_to_the_bin(box):
 
 def test_a_move_to_another_bucket_is_no_save(box):
     box.add_bucket("other")
-    upload(box.dav, "a.tmp", b"", b"1")
+    put_versions(box.dav, "a.tmp", b"", b"1")
     box.drive(top="").ok("MOVE", "bucket/a.tmp", to="other/a")
     assert box.histories() == {"a.tmp": [b"", b"1"]}
 
@@ -133,7 +133,7 @@ def test_a_bucket_without_versions_has_no_safety_copies():
     [("empty", [b""]), ("a.tmp", [b"text"]), ("~$a.doc", [b"text", *[WORD_LOCK] * 8])],
 )
 def test_a_persons_file_goes_to_the_bin(box, name, contents):
-    upload(box.dav, name, *contents)
+    put_versions(box.dav, name, *contents)
     box.dav.ok("DELETE", name)
     assert box.keys() == []
     assert box.histories() == {name: contents}
@@ -141,14 +141,14 @@ def test_a_persons_file_goes_to_the_bin(box, name, contents):
 
 def test_a_discarded_file_leaves_no_delete_marker(box):
     box.store("~$a.docx")
-    upload(box.dav, "~$a.doc", WORD_LOCK)
+    put_versions(box.dav, "~$a.doc", WORD_LOCK)
     box.dav.ok("DELETE", "~$a.doc")
     box.dav.ok("MOVE", "new", to="~$a.docx", If=f"({box.dav.lock('new')})")
     assert [entry.key for entry in box.entries()] == [b"~$a.docx"]
 
 
 def test_a_lock_file_that_cannot_be_read_goes_to_the_bin(box):
-    upload(box.dav, "~$a.doc", WORD_LOCK)
+    put_versions(box.dav, "~$a.doc", WORD_LOCK)
     box.fail(Objects, "read", Unavailable())
     box.dav.ok("DELETE", "~$a.doc")
     assert box.histories() == {"~$a.doc": [WORD_LOCK]}
@@ -170,7 +170,7 @@ def test_a_placeholder_goes_to_the_bin_under_object_lock():
 
 
 def test_a_key_that_may_no_longer_delete_cannot_discard_its_lock_file(box):
-    upload(box.dav, "~$a.doc", WORD_LOCK)
+    put_versions(box.dav, "~$a.doc", WORD_LOCK)
     box.run(box.node.buckets.deny(box.id, box.key.id, Permission.WRITE))
     assert box.dav.status("DELETE", "~$a.doc") == 403
     assert box.keys() == ["~$a.doc"]
@@ -206,7 +206,7 @@ def test_a_condition_keeps_a_file_that_is_written_after_its_check(box, method, c
 def test_without_a_condition_the_last_upload_wins(box):
     box.store("a")
     box.before(Tree, "write", lambda: box.write("a", b"between"))
-    upload(box.dav, "a", b"last")
+    put_versions(box.dav, "a", b"last")
     assert box.histories() == {"a": [b"a", b"between", b"last"]}
 
 
@@ -279,10 +279,10 @@ def test_a_document_is_kept_until_its_failed_upload_is_repeated_with_content(box
     box.store("a~", "b")
     box.fail(Tree, "write", DiskFull())
     assert dav.status("PUT", "a", b"new") == 507
-    upload(dav, "a", b"")
+    put_versions(dav, "a", b"")
     assert dav.status("DELETE", "a~") == 403
     assert dav.status("MOVE", "a", to="b") == 403
-    upload(dav, "a", b"new")
+    put_versions(dav, "a", b"new")
     dav.ok("DELETE", "a~")
 
 
@@ -392,7 +392,7 @@ def test_a_document_is_kept_if_the_node_fails_before_it_reads_an_upload(
     box.fail(Tree, check, Unavailable())
     assert box.dav.status("PUT", spelled, b"new") == 503
     assert box.dav.status("DELETE", spelled) == 403
-    upload(box.dav, spelled, b"new")
+    put_versions(box.dav, spelled, b"new")
     box.dav.ok("DELETE", spelled)
 
 
