@@ -6,7 +6,13 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.refcount import Reference, block_refs_prefix, references
-from garage_lite.core.errors import CallerError, NoSuchBucket, NoSuchUpload, ObjectLocked
+from garage_lite.core.errors import (
+    CallerError,
+    NoSuchBucket,
+    NoSuchUpload,
+    ObjectLocked,
+    PreconditionFailed,
+)
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.object_lock.configuration import may_hold_locks
@@ -153,13 +159,15 @@ async def _purge(
     tables = context.storage.tables
     if isinstance(one.user, ObjectUser):
         bucket = context.catalog.bucket_by_id(one.reference.bucket)
-        (result,) = await delete_many(
-            context.storage, bucket, [DeleteKey(one.user.key, one.user.version.version_id)]
-        )
-        if isinstance(result, CallerError):
-            raise result
-        counts["versionsDeleted"] += 1
-        counts["objectsDeleted"] += 1
+        version = one.user.version
+        removal = DeleteKey(one.user.key, version.version_id, listed_timestamp=version.timestamp)
+        (result,) = await delete_many(context.storage, bucket, [removal])
+        was_overwritten = isinstance(result, PreconditionFailed)
+        if not was_overwritten:
+            if isinstance(result, CallerError):
+                raise result
+            counts["versionsDeleted"] += 1
+            counts["objectsDeleted"] += 1
     elif isinstance(one.user, UploadUser) and one.user.open:
         try:
             await context.uploads.abort(one.reference.bucket, one.user.key, one.user.upload)
