@@ -8,7 +8,6 @@ from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import NoSuchBucket, NoSuchKey, NoSuchVersion
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
-from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.compatibility import stored_key
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.copy import NOT_COPIED, CopyPartRequest, CopyRequest, CopySource
@@ -20,7 +19,7 @@ from garage_lite.web.s3.auth.permissions import check_owner
 from garage_lite.web.s3.handlers.expiration import expiration_headers
 from garage_lite.web.s3.handlers.long_keys import check_long_key
 from garage_lite.web.s3.handlers.multipart import check_upload_step, checksum_algorithm, part_number
-from garage_lite.web.s3.handlers.object_access import authorize_copy
+from garage_lite.web.s3.handlers.object_access import authorize_copy, is_visible_source
 from garage_lite.web.s3.handlers.put import require_whole_object, watched
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import S3Error
@@ -158,9 +157,11 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
     except NoSuchBucket as error:
         raise S3Error("NoSuchBucket", error.message, ("BucketName", bucket_name)) from error
     key = stored_key(bucket, key)
-    if "+" in text and not await _exists(context, bucket, key, version_id):
+    if "+" in text:
         # Garage and MinIO read a plus sign literally, so their clients need not encode it.
-        key = stored_key(bucket, parse_copy_source(text.replace("+", "%2B"))[1])
+        with_spaces = RequestFacts(request, (bucket, key, version_id))
+        if not await is_visible_source(context, with_spaces):
+            key = stored_key(bucket, parse_copy_source(text.replace("+", "%2B"))[1])
     authorize = await authorize_copy(context, RequestFacts(request, (bucket, key, version_id)))
     check_owner(request, bucket, "x-amz-source-expected-bucket-owner")
     await check_long_key(context.objects, bucket.id, key)
@@ -172,14 +173,6 @@ async def _source(context: S3Context, request: S3Request) -> CopySource:
         condition=read_condition(request.header, _SOURCE),
         customer_key=customer_key(request.header, _SOURCE),
     )
-
-
-async def _exists(context: S3Context, bucket: Bucket, key: bytes, version_id: str | None) -> bool:
-    try:
-        await context.objects.head(bucket.id, key, version_id)
-    except (NoSuchKey, NoSuchVersion):
-        return False
-    return True
 
 
 def parse_copy_source(text: str) -> tuple[str, bytes, str | None]:

@@ -87,6 +87,20 @@ async def authorize_copy(
     return check
 
 
+async def is_visible_source(context: S3Context, source: RequestFacts) -> bool:
+    """Return whether a copy's source exists, and the requester may read or list it.
+
+    For anyone else, an object that exists must have the same effect as one that does not.
+    """
+    try:
+        version = await context.objects.head(source.bucket.id, source.key, source.version_id)
+    except (NoSuchKey, NoSuchVersion):
+        return False
+    bind_variables(context.catalog, source.request, source.bucket)
+    source.is_source = True
+    return refusal(source.load(version)) is None or may_list_key(source)
+
+
 @contextmanager
 def addressed_version(request: S3Request) -> Iterator[str | None]:
     """Yield the requested version id, and turn a delete marker into its S3 error."""
