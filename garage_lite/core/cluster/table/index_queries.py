@@ -3,7 +3,7 @@
     index/query: [layout version, bucket id, build, query]
                  -> nil | [[undecided object prefix, ...], rows read, answer]
 
-core/store/files/index_answers.py defines queries and answers. A replica responds with nil while
+core/store/files/index_messages.py defines queries and answers. A replica responds with nil while
 its index is incomplete, and an older release does not know the endpoint. Without the answers of a
 read quorum, the caller scans the object rows instead.
 """

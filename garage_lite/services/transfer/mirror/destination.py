@@ -125,7 +125,7 @@ def _has_content(entry: Entry, head: Head) -> bool:
 
 
 class _Comparison(NamedTuple):
-    """How the server's copy relates to an object. All fields are false if it has no copy."""
+    """How the server's copy relates to an object."""
 
     has_content: bool
     is_identical: bool
