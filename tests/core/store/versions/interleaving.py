@@ -1,15 +1,13 @@
 """Lets a test act between two steps of the store, as a concurrent request would."""
 
 
-def before(monkeypatch, owner, name, action, *, times=1):
-    """Await `action()` before the next calls of a coroutine function, but not within itself."""
+def before(monkeypatch, owner, name, action):
+    """Await `action()` before the next call of a coroutine function."""
     original = getattr(owner, name)
 
     async def interleaved(*arguments, **options):
         monkeypatch.setattr(owner, name, original)
         await action()
-        if times > 1:
-            before(monkeypatch, owner, name, action, times=times - 1)
         return await original(*arguments, **options)
 
     monkeypatch.setattr(owner, name, interleaved)

@@ -1,0 +1,27 @@
+"""Tests the steps that a rename takes only in a cluster."""
+
+import pytest
+
+from garage_lite.core.model.tags import Tag
+from garage_lite.core.store.versions import rename_removal
+from tests.core.store.versions.histories import NEW, OLD, Histories
+from tests.core.store.versions.interleaving import before
+from tests.sim.cases.scripted import VERSIONED, at, run_on
+
+
+@pytest.mark.tier("medium")
+def test_a_tag_that_merges_with_the_removal_reaches_the_copy(monkeypatch):
+    async def rename_while_tagging(node):
+        files = Histories(node.storage, VERSIONED)
+
+        async def tag_and_write():
+            await files.tag(OLD, "late")
+            await files.write(OLD, b"new file")
+
+        await files.write(OLD, b"1")
+        before(monkeypatch, rename_removal, "remove_plainly", tag_and_write)
+        await files.rename()
+        assert [each.tags for each in await files.seen(NEW)] == [(Tag("tag", "late"),)]
+        assert await files.contents(OLD) == [b"new file"]
+
+    run_on(lambda cluster: at(cluster, 0, rename_while_tagging))
