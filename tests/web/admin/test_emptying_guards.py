@@ -9,6 +9,7 @@ from garage_lite.core.store.versions.recovery import undelete
 from garage_lite.web.admin.handlers.versioning import empty_some, emptying_start
 from tests.core.store.versions.histories import Histories
 from tests.core.store.versions.interleaving import before
+from tests.core.store.versions.situations import remove_version
 from tests.support.objects import begin_upload
 from tests.web.admin.versioned_bucket import Versioned, versioned_bucket  # noqa: F401
 
@@ -107,3 +108,30 @@ async def test_a_later_write_also_stays_if_object_lock_is_enabled_meanwhile(lone
     before(monkeypatch, Objects, "delete_many", overwrite_and_enable_locks)
     await empty(bucket, "all")
     assert list(await bucket.state()) == [b"file"]
+
+
+@pytest.mark.parametrize("has_object_lock", [False, True])
+@pytest.mark.parametrize("above", [None, b"newer"], ids=["restored", "newer one removed"])
+async def test_an_old_version_that_has_become_current_stays(
+    bucket, monkeypatch, above, has_object_lock
+):
+    if has_object_lock:
+        await bucket.do("SetBucketObjectLock", {"bucketId": bucket.hex})
+    files = files_of(bucket)
+    await files.write(b"file", b"old", b"content", above)
+    before(monkeypatch, Objects, "delete_many", lambda: remove_version(files, b"file", -1))
+    response = await empty(bucket, "history")
+    assert await files.contents(b"file") == [b"content"]
+    assert (response["versions"], response["kept"]) == (1, 0)
+
+
+@pytest.mark.parametrize("has_object_lock", [False, True])
+async def test_a_file_restored_just_before_the_write_stays(bucket, monkeypatch, has_object_lock):
+    if has_object_lock:
+        await bucket.do("SetBucketObjectLock", {"bucketId": bucket.hex})
+    files = files_of(bucket)
+    await files.write(b"file", b"content", None)
+    tables = files.storage.tables.active
+    before(monkeypatch, tables, "write", lambda: remove_version(files, b"file", -1))
+    await empty(bucket, "history")
+    assert await files.contents(b"file") == [b"content"]

@@ -74,7 +74,6 @@ from garage_lite.core.table.preconditions import Precondition, versioning_known
 from garage_lite.core.table.schema import Update, bounded_parts, row_bytes
 from garage_lite.core.table.version_history import (
     decode_versions,
-    live_version_by_id,
     version_by_id,
     version_row_keys,
 )
@@ -111,11 +110,23 @@ class DeleteKey(NamedTuple):
     listed_timestamp: VersionTimestamp | None = None
     """The timestamp that `version_id` had in a listing. If a later write has taken over the id
     "null", it stays, and the result is PreconditionFailed. This needs no compare-and-set."""
+    only_if_old: bool = False
+    """Whether the version stays if it has become current, with the result PreconditionFailed.
 
-    def check_same_version(self, version: ObjectVersion | None) -> None:
-        """Raise PreconditionFailed if the version that has the id now is not the listed one."""
-        if version is not None and self.listed_timestamp not in (None, version.timestamp):
+    A single node checks this within the write. A cluster reads the key just before it, because not
+    even a compare-and-set is ordered with the plain removal of a newer version."""
+
+    def check_version(self, version: ObjectVersion | None, alive: Versions) -> None:
+        """Raise PreconditionFailed if the version that has the id now must stay.
+
+        With `only_if_old`, `alive` must include the key's current version or delete marker.
+        """
+        if version is None:
+            return
+        if self.listed_timestamp not in (None, version.timestamp):
             raise PreconditionFailed("Another version has taken over that id.")
+        if self.only_if_old and not any(each.timestamp > version.timestamp for each in alive):
+            raise PreconditionFailed("The version has become the current one.")
 
 
 class DeleteResult(NamedTuple):
@@ -276,7 +287,9 @@ class _Deletion:
         conditional: list[Awaitable[None]] = []
         for index, wanted in enumerate(keys):
             needs_check = wanted.version_id is not None and may_hold_locks(self._bucket)
-            if wanted.condition is not None or (needs_check and not self._removes_markers_plainly):
+            is_checked_in_write = wanted.only_if_old and self._tables.single_node
+            has_condition = wanted.condition is not None or is_checked_in_write
+            if has_condition or (needs_check and not self._removes_markers_plainly):
                 conditional.append(self._delete_if(index, wanted, results))
             elif wanted.version_id is not None:
                 named.append((index, wanted))
@@ -487,7 +500,7 @@ class _Deletion:
         def choose(alive: Versions, named: Versions) -> ObjectVersion | None:
             self._check(wanted, alive)
             version = version_by_id((*alive, *named), version_id)
-            wanted.check_same_version(version)
+            wanted.check_version(version, alive)
             return version
 
         name = self._storage.entropy.token(TIMESTAMP_BYTES)
@@ -501,13 +514,14 @@ class _Deletion:
     ) -> DeleteResult:
         def is_wanted(alive: Versions, version: ObjectVersion) -> bool:
             self._check(wanted, alive)
+            wanted.check_version(version, alive)
             return True
 
         rows = await self._tables.versions(prefix, version_row_keys(prefix, version_id))
         alive = live_versions(decode_versions(rows))
         self._check(wanted, alive)
         found = version_by_id(alive, version_id)
-        wanted.check_same_version(found)
+        wanted.check_version(found, alive)
         if found is not None:
             await remove_unless_locked(
                 self._storage, prefix, found, is_wanted, bypass=wanted.bypass
@@ -522,12 +536,16 @@ class _Deletion:
             targets.append((prefix, version_row_keys(prefix, wanted.version_id or "")))
         changes = []
         locked: list[tuple[int, DeleteKey]] = []
-        found = await self._look_up(targets)
+        if any(wanted.only_if_old for _, wanted in keys):
+            found = await self._look_up_with_current(targets)
+        else:
+            found = await self._look_up(targets)
         for (index, wanted), (prefix, _), rows in zip(keys, targets, found, strict=True):
             version_id = wanted.version_id or ""
-            version = live_version_by_id(rows, version_id)
+            alive = live_versions(decode_versions(rows))
+            version = version_by_id(alive, version_id)
             try:
-                wanted.check_same_version(version)
+                wanted.check_version(version, alive)
             except PreconditionFailed as error:
                 results[index] = error
                 continue
@@ -544,6 +562,15 @@ class _Deletion:
         elif not await remove_plainly(self._storage, self._bucket, changes):
             now = await self._with_current_versioning()
             await asyncio.gather(*(now._delete_if(*one, results) for one in keys))
+
+    async def _look_up_with_current(self, targets: list[tuple[bytes, list[bytes]]]) -> list[Rows]:
+        """Like `_look_up`, but include each key's current version. That takes a read for each."""
+
+        async def rows_of(target: tuple[bytes, list[bytes]]) -> Rows:
+            async with self._lookups:
+                return await self._tables.versions(*target)
+
+        return await self._tables.active.read_each(rows_of, targets)
 
     async def _look_up(self, targets: list[tuple[bytes, list[bytes]]]) -> list[Rows]:
         """Return the rows for each object prefix and its result of `version_row_keys`."""

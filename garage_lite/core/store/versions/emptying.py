@@ -8,6 +8,7 @@ rules keep it from removing more:
   never makes an overwritten or deleted version current again.
 - Locks are never bypassed. A delete marker stays while it hides a version that was not removed.
 - Emptying only the bin removes a version only on the condition that its file is still deleted.
+  Emptying the history removes an old version only if it is still an old one.
 """
 
 from __future__ import annotations
@@ -191,11 +192,16 @@ def page_for_current_phase(page: VersionPage) -> VersionPage:
 def removal_request(entry: VersionEntry, extent: Extent, bucket: Bucket) -> DeleteKey:
     """Return the request that removes an entry, but no later write that has taken over its id.
 
-    Emptying the bin also requires that the key has no current file, because the file may have been
-    restored since it was listed. Emptying the history requires that only for the id "null", which
-    new files get too unless versioning is enabled.
+    A file may have been restored since it was listed. So emptying the bin requires that the key has
+    no current file, and emptying the history that an old entry is still old. The history also uses
+    the bin's condition for the id "null", which new files get too unless versioning is enabled.
     """
-    request = DeleteKey(entry.key, entry.version_id, listed_timestamp=entry.timestamp)
+    request = DeleteKey(
+        entry.key,
+        entry.version_id,
+        listed_timestamp=entry.timestamp,
+        only_if_old=extent == "history" and not entry.is_latest,
+    )
     is_enabled = bucket.versioning.value == Versioning.ENABLED
     id_may_be_reused = entry.version_id == NULL_VERSION_ID and not is_enabled
     if extent == "bin" or (extent == "history" and id_may_be_reused):
@@ -284,7 +290,7 @@ class Emptying:
         results = await self._objects.delete_many(self._bucket, requests)
         for entry, result in zip(removals.to_remove, results, strict=True):
             if isinstance(result, PreconditionFailed):
-                continue  # Its file is not in the bin, or a later write has replaced it.
+                continue  # Its file is not in the bin, it is current again, or it was overwritten.
             if isinstance(result, CallerError):
                 self.report.add_kept(entry, result)
             else:

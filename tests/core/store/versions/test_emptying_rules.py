@@ -91,3 +91,10 @@ def test_the_condition_of_a_removal(extent, versioning, version, must_be_deleted
     request = removal_request(entry, extent, bucket_with(versioning))
     assert (request.version_id, request.listed_timestamp) == (version.version_id, version.timestamp)
     assert (request.condition is not None) == must_be_deleted
+
+
+def test_only_the_old_entries_of_the_history_must_still_be_old():
+    current, old = listed(b"key", marker(2), file(1))
+    assert removal_request(old, "history", bucket_with()).only_if_old
+    assert not removal_request(current, "history", bucket_with()).only_if_old
+    assert not removal_request(old, "all", bucket_with()).only_if_old
