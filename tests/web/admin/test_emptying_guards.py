@@ -37,7 +37,18 @@ async def test_a_file_that_is_overwritten_after_it_was_listed_stays(lone, monkey
     before(monkeypatch, Objects, "delete_many", lambda: bucket.put(b"file", b"later"))
     response = await empty(bucket, "all")
     assert await files_of(bucket).contents(b"file") == [b"later"]
-    assert (response["versions"], response["empty"]) == (0, False)
+    assert (response["versions"], response["kept"], response["empty"]) == (0, 1, False)
+    assert "after you confirmed" in response["keptExamples"][0]["reason"]
+
+
+async def test_a_write_that_replaces_an_old_null_version_is_reported_once(lone, monkeypatch):
+    bucket = Versioned(lone, await lone.bucket())
+    await bucket.put(b"file", b"null")
+    await set_versioning(bucket, Versioning.ENABLED)
+    await bucket.delete(b"file")
+    await set_versioning(bucket, Versioning.SUSPENDED)
+    before(monkeypatch, Objects, "delete_many", lambda: bucket.put(b"file", b"later"))
+    assert (await empty(bucket, "all"))["kept"] == 1
 
 
 async def test_a_file_that_is_deleted_again_after_it_was_listed_stays_deleted(bucket, monkeypatch):
@@ -51,7 +62,7 @@ async def test_a_file_that_is_deleted_again_after_it_was_listed_stays_deleted(bu
         await bucket.delete(b"file")
 
     before(monkeypatch, Objects, "delete_many", write_and_delete)
-    await empty(bucket, "bin")
+    assert (await empty(bucket, "bin"))["kept"] == 0
     assert await files_of(bucket).contents(b"file") == [b"later", None]
 
 

@@ -290,8 +290,11 @@ class Emptying:
         results = await self._objects.delete_many(self._bucket, requests)
         for entry, result in zip(removals.to_remove, results, strict=True):
             if isinstance(result, PreconditionFailed):
-                continue  # Its file is not in the bin, it is current again, or it was overwritten.
-            if isinstance(result, CallerError):
+                # With "all", a later write has replaced the entry. If that was an old one, the last
+                # phase reports the write. With another extent, the entry is no longer part of it.
+                if extent == "all" and entry.is_latest:
+                    self.report.add_kept(entry, CallerError(LATER))
+            elif isinstance(result, CallerError):
                 self.report.add_kept(entry, result)
             else:
                 self.report.add_removed(entry)
