@@ -1,7 +1,10 @@
 """Tests that emptying removes only what its owner has chosen and confirmed."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
+from garage_lite.core.errors import NoSuchUpload
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.versions import emptying
@@ -146,3 +149,18 @@ async def test_a_file_restored_just_before_the_write_stays(bucket, monkeypatch, 
     before(monkeypatch, tables, "write", lambda: remove_version(files, b"file", -1))
     await empty(bucket, "history")
     assert await files.contents(b"file") == [b"content"]
+
+
+async def test_uploads_that_cannot_be_aborted_do_not_hold_up_the_rest(bucket, monkeypatch):
+    monkeypatch.setattr(emptying, "STEP_UPLOADS", 1)
+    await begin_upload(bucket.lone.context, bucket.row, b"upload", "app")
+    await bucket.put(b"file", b"content")
+    monkeypatch.setattr(bucket.lone.context.uploads, "abort", AsyncMock(side_effect=NoSuchUpload))
+    assert (await empty(bucket, "all"))["versions"] == 1
+
+
+async def test_a_version_that_somebody_else_has_removed_is_no_error(bucket, monkeypatch):
+    await bucket.put(b"file", b"content")
+    files = files_of(bucket)
+    before(monkeypatch, Objects, "delete_many", lambda: remove_version(files, b"file", 0))
+    assert (await empty(bucket, "all"))["empty"]

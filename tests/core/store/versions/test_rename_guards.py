@@ -13,7 +13,6 @@ from garage_lite.core.model.former_names import former_paths, moved_version, rep
 from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.notifications.rules import EventName
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode, with_lock
-from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.model.tags import Tag
 from garage_lite.core.model.vault import IS_VAULT
 from garage_lite.core.store.versions import (
@@ -344,7 +343,9 @@ async def test_a_file_that_reads_short_is_not_replaced_by_its_copy(w, files, mon
     assert await both(files) == ([LARGE], [])
 
 
-async def test_the_copy_of_blocks_or_of_a_marker_has_no_inline_row(w, files):
-    await files.write(OLD, LARGE, None)
+async def test_a_change_of_versioning_does_not_interrupt_older_copies(w, files, monkeypatch):
+    suspended = replace(files.bucket, versioning=Lww(2, int(Versioning.SUSPENDED)))
+    await files.write(OLD, b"1", b"2")
+    before(monkeypatch, rename_copy.VersionCommit, "write_at", lambda: w.keep_bucket(suspended))
     await files.rename()
-    assert await w.count(Table.INLINE) == 0
+    assert await both(files) == ([], [b"1", b"2"])
