@@ -31,7 +31,7 @@ from garage_lite.core.model.objects import IMPORTED, ObjectVersion
 from garage_lite.core.store.files.selection import parent_of, paths_to
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.text.coded import coded
-from garage_lite.privileged.folder_reader import RENAMED, SYSTEM
+from garage_lite.privileged.folder_reader import SYSTEM
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     History,
@@ -46,7 +46,7 @@ from garage_lite.services.transfer.importing.destination import (
     LocalDestination,
     if_still_current,
 )
-from garage_lite.services.transfer.importing.folder_source import require_readable
+from garage_lite.services.transfer.importing.folder_source import Stamp, require_readable
 from garage_lite.services.transfer.importing.replacing import (
     Comparison,
     Existing,
@@ -93,8 +93,8 @@ class _SourceFile(NamedTuple):
 
     @property
     def date(self) -> str:
-        """The value of FILE_DATE_HEADER, in seconds. The entry's `etag` is the reader's stamp."""
-        mtime_ns, _, _ = self.entry.etag.partition(":")
+        """The value of FILE_DATE_HEADER, in seconds."""
+        mtime_ns = Stamp.of(self.entry).mtime_ns
         return f"{Decimal(mtime_ns).scaleb(-9):f}"
 
 
@@ -138,8 +138,9 @@ class FileDestination(LocalDestination):
 
     async def _require_importable(self, entry: Entry) -> None:
         """Raise ObjectSkipped for what is left out on purpose, or ObjectError for a failure."""
-        why_skipped = _SKIPPED.get(entry.etag)
-        if why_skipped is not None:
+        problem = Stamp.of(entry).problem
+        if problem in _SKIPPED:
+            why_skipped = _SKIPPED[problem]
             await self._journal.add_line(entry.key, why_skipped)
             raise ObjectSkipped(why_skipped)
         require_readable(entry)
@@ -193,7 +194,7 @@ class FileDestination(LocalDestination):
         if replaced is not None and replaced.size > 0:
             file.transfer.note(_REPLACED)
             await self._journal.add_line(entry.key, _REPLACED, is_change=True)
-        elif entry.etag.endswith(RENAMED):
+        elif Stamp.of(entry).is_renamed:
             await self._journal.add_line(entry.key, _RENAMED, is_change=True)
 
     async def _write(
@@ -265,8 +266,9 @@ class FileDestination(LocalDestination):
     async def _is_at_source(self, source: TransferSource, key: str) -> bool:
         """Return whether the source has a file or a folder of this name."""
         (entry,) = await source.lookup(key)
-        is_file = not entry.etag.startswith("!")
-        may_be_folder = entry.etag == "!special"  # The key has no final slash.
+        problem = Stamp.of(entry).problem
+        is_file = problem is None
+        may_be_folder = problem == "!special"  # The key has no final slash.
         return is_file or may_be_folder
 
     async def _check_new_name(self, key: bytes, transfer: KeyTransfer) -> None:

@@ -10,7 +10,7 @@ import json
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.limits import KEY_BYTES_MAX, KIB, MIB
 from garage_lite.core.text.coded import coded
@@ -56,12 +56,33 @@ _PROBLEMS: Final = {
 }
 
 
+class Stamp(NamedTuple):
+    """What the reader says about a path. An entry carries it in place of an ETag."""
+
+    problem: str | None = None
+    """Why it can't be copied, in the reader's notation, such as "!link"."""
+    mtime_ns: str = ""
+    ctime_ns: str = ""
+    is_renamed: bool = False
+    """Whether its path was converted from another encoding."""
+
+    @classmethod
+    def of(cls, entry: Entry) -> Stamp:
+        """Decode an entry's stamp. For a real ETag, the result only says that it has no problem."""
+        if entry.etag.startswith("!"):
+            return cls(problem=entry.etag)
+        times = entry.etag.rstrip(RENAMED)  # Each converted name in the path adds one mark.
+        mtime_ns, _, ctime_ns = times.partition(":")
+        return cls(None, mtime_ns, ctime_ns, is_renamed=entry.etag.endswith(RENAMED))
+
+
 def require_readable(entry: Entry) -> None:
     """Raise ObjectError if the entry stands for something that can't be copied."""
-    stamp = "!long" if len(entry.key.encode()) > KEY_BYTES_MAX else entry.etag
-    if stamp.startswith("!"):
-        unreadable = coded("import.unreadable", "It can't be read: {why}.", why=stamp[1:])
-        raise ObjectError(_PROBLEMS.get(stamp, unreadable))
+    problem = "!long" if len(entry.key.encode()) > KEY_BYTES_MAX else Stamp.of(entry).problem
+    if problem is not None:
+        why = problem.removeprefix("!")
+        unreadable = coded("import.unreadable", "It can't be read: {why}.", why=why)
+        raise ObjectError(_PROBLEMS.get(problem, unreadable))
 
 
 class _Connection:
@@ -187,6 +208,9 @@ class FolderSource:
 
 
 def _require_same(entry: Entry, now: History) -> None:
-    require_readable(now[0])
-    if now[0] != entry._replace(etag=entry.etag.rstrip(RENAMED)):
+    """Raise ObjectChanged or ObjectError unless a file is still as it was listed."""
+    current = now[0]
+    require_readable(current)
+    listed = Stamp.of(entry)._replace(is_renamed=False)  # Only a listing has that mark.
+    if (current.key, current.size, Stamp.of(current)) != (entry.key, entry.size, listed):
         raise ObjectChanged(coded("import.file_changed", "The file changed while it was read."))

@@ -26,6 +26,7 @@ from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import printable
 from garage_lite.services.transfer.engine.interfaces import Entry
 from garage_lite.services.transfer.importing.context import ImportContext
+from garage_lite.services.transfer.importing.folder_source import Stamp
 from garage_lite.services.transfer.importing.record import ImportRecord
 
 log = logging.getLogger(__name__)
@@ -70,7 +71,7 @@ class Journal:
         """See `RunOptions.on_outcome`."""
         if failure is None:
             return await self._append(f"{self._part}.copied", _digest(entry), _DIGESTS_BYTES_MAX)
-        if entry.key.endswith("/") and entry.etag.startswith("!"):  # Its files were not listed.
+        if entry.key.endswith("/") and Stamp.of(entry).problem:  # Its files were not listed.
             failure = coded("import.whole_folder", "A whole folder is missing. {why}", why=failure)
         self.record.count_cause(self._bucket, entry.key, failure)
         await self.add_line(entry.key, failure)

@@ -1,7 +1,8 @@
 """Decides whether an import may replace what already has a name in this cluster. Pure.
 
 An import marks each version that it writes with the id of its source. A client's write and a rename
-don't carry that mark over. A version with the mark is *imported*, and any other is *foreign*.
+don't carry that mark over. A version with the mark of this import's source is *imported*. Any other
+is *foreign*, even if it was imported from another source.
 
 An import replaces an imported version when the source has changed, because the owner has asked for
 the source's present state. It replaces a foreign version only with `overwrite`.

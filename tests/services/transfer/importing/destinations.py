@@ -154,7 +154,7 @@ async def import_object(home, text, *, second=1, **options):
     return await started.store_object(source.object(text, second=second))
 
 
-async def upload(home, key, text, **options):
+async def user_writes(home, key, text, **options):
     bucket = home.catalog.bucket_by_id(home.bucket.id)
     return await put(home.node, bucket, key, text.encode(), **options)
 
@@ -173,7 +173,7 @@ async def set_versioning(home, versioning):
 async def hide_null_version(home, key):
     """Leave a user's null version below a delete marker, with versioning suspended."""
     await set_versioning(home, Versioning.SUSPENDED)
-    await upload(home, key, "null")
+    await user_writes(home, key, "null")
     await set_versioning(home, Versioning.ENABLED)
     await delete(home, key)
     await set_versioning(home, Versioning.SUSPENDED)

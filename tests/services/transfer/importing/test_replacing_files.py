@@ -21,7 +21,7 @@ from tests.services.transfer.importing.destinations import (
     history,
     import_file,
     lose_content,
-    upload,
+    user_writes,
 )
 from tests.sim.cases.scripted import BUCKET
 
@@ -81,7 +81,7 @@ async def test_an_unreadable_copy_is_repaired_in_place(h):
 
 @simulated
 async def test_an_unreadable_file_of_a_user_is_kept(h):
-    await upload(h, "a", "photo", headers=((FILE_DATE_HEADER, "1.000000000"),))
+    await user_writes(h, "a", "photo", headers=((FILE_DATE_HEADER, "1.000000000"),))
     await lose_content(h, "a")
     with pytest.raises(ObjectConflict):
         await import_file(h, "a", "photo")
@@ -99,10 +99,10 @@ async def test_keep_both_keeps_an_unreadable_file_with_another_date(h):
 @simulated
 async def test_overwrite_keeps_what_a_user_writes_during_the_import(h, exists):
     if exists:
-        await upload(h, "a", "old")
+        await user_writes(h, "a", "old")
     run = await begin(h, Source(), overwrite=True)
     file = run.source.file("a", "of the source")
-    run.source.while_reading = partial(upload, h, "a", "edited")
+    run.source.while_reading = partial(user_writes, h, "a", "edited")
     with pytest.raises(ObjectChanged):
         await run.store_file(file)
     with pytest.raises(ObjectConflict, match="after the import began"):
@@ -112,7 +112,7 @@ async def test_overwrite_keeps_what_a_user_writes_during_the_import(h, exists):
 
 @simulated
 async def test_only_a_later_import_brings_a_deleted_file_back(h):
-    await upload(h, "a", "old")
+    await user_writes(h, "a", "old")
     run = await begin(h, Source())
     await delete(h, "a")
     with pytest.raises(ObjectConflict, match="after the import began"):
@@ -125,7 +125,7 @@ async def test_only_a_later_import_brings_a_deleted_file_back(h):
 @simulated
 async def test_a_second_pass_does_not_undo_a_deletion_without_versions(h, name, copy):
     h.bucket = BUCKET
-    await upload(h, "taken", "of a user")
+    await user_writes(h, "taken", "of a user")
     run = await begin(h, Source(), keep_both=True)
     file = run.source.file(name, "photo")
     await run.store_file(file)
@@ -139,7 +139,7 @@ async def test_a_second_pass_does_not_undo_a_deletion_without_versions(h, name, 
 @simulated
 async def test_a_deletion_without_versions_does_not_keep_a_first_copy_out(h):
     h.bucket = BUCKET
-    await upload(h, "a", "old")
+    await user_writes(h, "a", "old")
     run = await begin(h, Source())
     await delete(h, "a")
     assert await run.store_file(run.source.file("a", "new")) == 3
@@ -201,7 +201,7 @@ async def test_a_name_without_room_for_a_number_is_reported(h):
 @simulated
 async def test_a_check_takes_no_other_file_for_the_copy(h, here, complaint):
     for key, text in here.items():
-        await upload(h, key, text)
+        await user_writes(h, key, text)
     with pytest.raises(ObjectError, match=complaint):
         await import_file(h, "a.jpg", "photo", check=True)
     assert await h.files() == here
@@ -209,8 +209,8 @@ async def test_a_check_takes_no_other_file_for_the_copy(h, here, complaint):
 
 @simulated
 async def test_a_numbered_file_is_a_copy_only_where_contents_are_compared(h):
-    await upload(h, "a", "other")
-    await upload(h, "a (2)", "photo")
+    await user_writes(h, "a", "other")
+    await user_writes(h, "a (2)", "photo")
     assert await import_file(h, "a", "photo", keep_both=True) is None
     with pytest.raises(ObjectConflict):
         await import_file(h, "a", "photo")
@@ -220,7 +220,7 @@ async def test_a_numbered_file_is_a_copy_only_where_contents_are_compared(h):
 async def test_a_numbered_file_that_is_deleted_during_the_search_is_no_copy(h):
     h.bucket = BUCKET
     for key, text in {"a": "x", "a (2)": "other", "a (3)": "photo"}.items():
-        await upload(h, key, text)
+        await user_writes(h, key, text)
     run = await begin(h, Source(), check=True)
     run.source.while_reading = partial(delete, h, "a (3)")
     with pytest.raises(ObjectError, match="other content"):
@@ -275,7 +275,7 @@ async def test_a_file_that_already_shares_a_folders_name_is_updated(h):
 @simulated
 async def test_the_report_names_what_is_replaced_or_may_be_hidden(h, here, notes):
     for key, text in here.items():
-        await upload(h, key, text)
+        await user_writes(h, key, text)
     run = await begin(h, Source(), overwrite=True)
     await run.store_file(run.source.file("caf\u00e9", "new"))
     assert len(run.record.causes) == notes.count("import.replaced")

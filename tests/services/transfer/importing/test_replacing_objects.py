@@ -32,7 +32,7 @@ from tests.services.transfer.importing.destinations import (
     import_object,
     lose_content,
     set_versioning,
-    upload,
+    user_writes,
 )
 from tests.sim.cases.scripted import BUCKET
 from tests.support.objects import begin_upload
@@ -54,7 +54,7 @@ async def test_a_later_import_replaces_its_own_copy_if_the_source_has_changed(h)
 
 @simulated
 async def test_only_overwrite_replaces_a_users_object(h):
-    await upload(h, "key", "mine")
+    await user_writes(h, "key", "mine")
     assert await import_object(h, "mine") is None
     with pytest.raises(ObjectConflict, match="A different object"):
         await import_object(h, "theirs")
@@ -72,7 +72,9 @@ async def test_an_unreadable_object_is_repaired_only_by_its_own_source(h):
     assert await h.files() == {"key": "photo"}
 
 
-@pytest.mark.parametrize("change", [partial(upload, text="edited"), delete], ids=["put", "delete"])
+@pytest.mark.parametrize(
+    "change", [partial(user_writes, text="edited"), delete], ids=["put", "delete"]
+)
 @simulated
 async def test_an_outdated_listing_decides_nothing(h, change):
     h.bucket = BUCKET
@@ -84,10 +86,12 @@ async def test_an_outdated_listing_decides_nothing(h, change):
         await run.store_object(run.source.object("photo"), listed=listed)
 
 
-@pytest.mark.parametrize("change", [partial(upload, text="edited"), delete], ids=["put", "delete"])
+@pytest.mark.parametrize(
+    "change", [partial(user_writes, text="edited"), delete], ids=["put", "delete"]
+)
 @simulated
 async def test_overwrite_keeps_what_a_user_does_during_the_import(h, change):
-    await upload(h, "key", "old")
+    await user_writes(h, "key", "old")
     run = await begin(h, Source(), overwrite=True)
     run.source.while_reading = partial(change, h, "key")
     with pytest.raises(ObjectChanged):
@@ -196,7 +200,7 @@ async def test_a_duplicate_that_has_gone_since_the_listing_is_no_error(h):
 
 @simulated
 async def test_the_history_of_a_longer_key_is_not_taken_for_this_ones(h):
-    await upload(h, "key2", "other")
+    await user_writes(h, "key2", "other")
     run = await begin(h, Source(), versions=True)
     assert await run.objects.lookup("key") == ()
 
