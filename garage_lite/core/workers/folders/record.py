@@ -165,9 +165,11 @@ class Record(Confirmation):
     fates: dict[str, str] = field(default_factory=dict)
     """What a move does with each grant and link (`Plan.pack`). Its check fills this in."""
     access: list[list[str]] = field(default_factory=list)
-    """The fate and the `Party` of some grants and links that did not follow."""
+    """Some grants and links that did not follow, each stored as its outcome and the fields of its
+    `Party`. Only the console's `access_json` decodes this."""
     left_behind: list[Any] | None = None
-    """The fields of `LeftBehind`, if versions have stayed under the old names."""
+    """The stored fields of `LeftBehind`, if versions have stayed under the old names. Only the
+    console's `left_json` decodes this."""
     stop: Stop | None = None
     message: str = ""
     unmerged: list[str] = field(default_factory=list)

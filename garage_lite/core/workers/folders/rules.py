@@ -50,11 +50,11 @@ def reaction_to(failure: Failure | None, record: Record, *, must_exist: bool) ->
         return Reaction.COUNT_WITH_PAGE if record.request.kind is Kind.COPY else Reaction.COUNT_NOW
     if is_transient(failure):
         return Reaction.RETRY
-    reason = reason_of(failure)
-    if reason is Reason.GONE and not must_exist:
+    if reason_of(failure) is Reason.GONE and not must_exist:
         return Reaction.IGNORE
     # A denial that the job's check did not foresee means that the owner has lost a right.
-    has_lost_right = reason is Reason.DENIED and Reason.DENIED not in record.total.reasons
+    is_denial = isinstance(failure, AccessDenied) and not isinstance(failure, ObjectLocked)
+    has_lost_right = is_denial and Reason.DENIED not in record.total.reasons
     if has_lost_right or isinstance(failure, QuotaExceeded | NoSuchBucket):
         return Reaction.REPORT_AND_STOP
     return Reaction.REPORT

@@ -5,8 +5,9 @@
     settling   gives the grants and links of a move their final names, however the move has ended
 
 `tasks.py` says which files a job may delete or replace, and on whose choice. This module keeps that
-choice valid while the job runs. Before each step, it makes sure that the job has not been canceled,
-that the rights and settings are current, and that no job of another node has taken its place.
+choice valid while the job runs. Before each step of the first two phases, it makes sure that the
+job has not been canceled, that the rights and settings are current, and that no job of another node
+has taken its place. Settling changes no file, and can't be canceled.
 
 The record is saved when a phase begins, and now and then within it. A job that resumes repeats the
 keys since then, which is harmless. A step that meets an unavailable disk or quorum is repeated

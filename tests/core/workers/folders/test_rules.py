@@ -39,6 +39,7 @@ def record(words="move a/ b/", **fields):
         (errors.ContentGone(), Reaction.REPORT, Reason.ERROR),
         (errors.ObjectLocked(), Reaction.REPORT, Reason.LOCKED),
         (NotTransferred(Reason.EXISTS), Reaction.REPORT, Reason.EXISTS),
+        (NotTransferred(Reason.DENIED), Reaction.REPORT, Reason.DENIED),
         (NotTransferred(Reason.GONE), Reaction.IGNORE, Reason.GONE),
         (errors.AccessDenied(), Reaction.REPORT_AND_STOP, Reason.DENIED),
         (errors.QuotaExceeded(), Reaction.REPORT_AND_STOP, Reason.QUOTA),
