@@ -11,10 +11,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 
-from garage_lite.core.errors import CallerError, NoSuchKey, NoSuchVersion, PreconditionFailed
+from garage_lite.core.errors import CallerError, NoSuchVersion, PreconditionFailed
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.objects import NULL_VERSION_ID, ObjectVersion
 from garage_lite.core.model.ordering import Search
@@ -24,7 +23,7 @@ from garage_lite.core.store.files.indexed import indexed_bin
 from garage_lite.core.store.files.transfer import Transfers
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
 from garage_lite.core.store.objects.delete import DeleteKey
-from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.lookup import find_by_id
 from garage_lite.core.store.versions.deleted import (
     DeletedObject,
     DeletedPage,
@@ -180,33 +179,19 @@ class History(Transfers):
         that the user saw. Raises NoSuchVersion if it has another.
         """
         await self.authorize(self.rights.facts("DeleteObject", key, version_id))
-        condition = None
-        if version_id == NULL_VERSION_ID:
-            condition = await self._check_null_version(key, mtime_ms)
-        try:
-            removed = await self.store.objects.delete(
-                self.bucket, key, version_id, condition=condition
-            )
-        except PreconditionFailed as error:
-            raise NoSuchVersion from error
-        if removed.delete_marker:
-            self._report_restored(key)
-
-    async def _check_null_version(self, key: bytes, mtime_ms: object) -> WriteCondition | None:
-        """Raise NoSuchVersion if the version "null" is gone, or has content with another date.
-
-        Otherwise return the condition that the key has not been written since, because a new file
-        could take over the id. Return None if the consistency mode has no conditional writes.
-        """
         objects = self.store.objects
-        # This is read first, so that the condition also notices a write between the two reads.
-        newest = await objects.newest(self.bucket.id, key)
-        if newest is None:
-            raise NoSuchVersion
-        with suppress(NoSuchKey):  # A delete marker has no content to lose.
-            version = await objects.head(self.bucket.id, key, NULL_VERSION_ID)
-            if version.mtime_ms != mtime_ms:
+        removal = DeleteKey(key, version_id)
+        if version_id == NULL_VERSION_ID:
+            version = await find_by_id(objects.storage.tables, self.bucket.id, key, version_id)
+            # A delete marker has no content to lose, so its date does not matter.
+            if version.has_data and version.mtime_ms != mtime_ms:
                 raise NoSuchVersion
-        if not objects.storage.tables.linearizable:
-            return None
-        return WriteCondition(if_version=newest)
+            # A file that is written from now on takes over the id, and must stay too.
+            removal = removal._replace(listed_timestamp=version.timestamp)
+        (result,) = await objects.delete_many(self.bucket, [removal])
+        if isinstance(result, PreconditionFailed):
+            raise NoSuchVersion from result
+        if isinstance(result, CallerError):
+            raise result
+        if result.delete_marker:
+            self._report_restored(key)

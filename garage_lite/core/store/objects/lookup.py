@@ -17,17 +17,24 @@ async def find(
 
     Raises NoSuchKey (KeyIsDeleted for a delete marker) or NoSuchVersion.
     """
-    prefix = object_prefix(bucket, key)
     if version_id is None:
-        version = await tables.active.current_version(prefix)
+        version = await tables.active.current_version(object_prefix(bucket, key))
     else:
-        version = live_version_by_id(
-            await tables.versions(prefix, version_row_keys(prefix, version_id)), version_id
-        )
-        if version is None:
-            raise NoSuchVersion
+        version = await find_by_id(tables, bucket, key, version_id)
     if version is None or version.is_tombstone:
         raise NoSuchKey
     if not version.has_data:
         raise KeyIsDeleted(version.version_id, version.mtime_ms)
+    return version
+
+
+async def find_by_id(
+    tables: TableCoordinator, bucket: BucketId, key: bytes, version_id: str
+) -> ObjectVersion:
+    """Return the version or delete marker that has this id. Raises NoSuchVersion."""
+    prefix = object_prefix(bucket, key)
+    rows = await tables.versions(prefix, version_row_keys(prefix, version_id))
+    version = live_version_by_id(rows, version_id)
+    if version is None:
+        raise NoSuchVersion
     return version
