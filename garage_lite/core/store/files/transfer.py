@@ -93,8 +93,8 @@ class Transfers(Scope):
     """In each method, `target` is the same principal's scope in this bucket or another."""
 
     keeps: Keeps | None = None
-    """A job sets this to protect files that have changed since it was confirmed. If it returns
-    True, the new name stays as it is, in spite of `replace`."""
+    """A job or a drive sets this to protect files that have changed since the request. If it
+    returns True, the new name stays as it is, in spite of `replace`."""
 
     # --- rights
 

@@ -6,7 +6,7 @@ that has handled every file gets a 2xx, which Finder takes for complete success.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.model.accounts import NODE_ADMIN
 from garage_lite.core.store.files.transfer import Reason
@@ -20,6 +20,13 @@ from garage_lite.web.i18n import translate
 WAIT_SECONDS: Final = 20.0
 """davfs2 waits 30 seconds for a response, Windows 60, and Finder 90."""
 _STATUS_OF_STOP: Final = {Stop.QUOTA: 507, Stop.ERROR: 503, Stop.OVERRULED: 423}
+
+
+class Moment(NamedTuple):
+    """A time, by the wall clock and by the hybrid clock."""
+
+    date_ms: int
+    timestamp: int
 
 
 class Jobs:
@@ -45,13 +52,16 @@ class Jobs:
                 return record
         return None
 
-    async def start(self, work: Request) -> Record:
-        """Start a job in the name of the access key's account. Raises AccessDenied."""
+    async def start(self, work: Request, confirmed: Moment | None = None) -> Record:
+        """Start a job in the name of the access key's account. Raises AccessDenied.
+
+        The job replaces no file that was written after `confirmed`, which by default is its start.
+        """
         run = self.service.draft(work)
         await run.authorize()
         account = self.request.node.s3.catalog.account(run.record.owner)
         run.record.owner_name = account.name if account else NODE_ADMIN
-        await self.service.start(run.record, self.seconds_left)
+        await self.service.start(run.record, self.seconds_left, confirmed or ())
         return run.record
 
     async def wait(self, record: Record) -> None:

@@ -27,6 +27,7 @@ from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.saving_rules import Occasion
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
+from garage_lite.core.store.files.transfer import NotTransferred, Reason
 from garage_lite.core.store.files.tree import EmptyBody, Name
 from garage_lite.core.store.objects.sse_s3 import encrypts_by_default
 from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop
@@ -40,7 +41,7 @@ from garage_lite.web.console.dav.deleting import (
 )
 from garage_lite.web.console.dav.errors import DavError, not_transferred
 from garage_lite.web.console.dav.failed_uploads import SAVE_HAS_FAILED
-from garage_lite.web.console.dav.jobs import Jobs
+from garage_lite.web.console.dav.jobs import Jobs, Moment
 from garage_lite.web.console.dav.request import DavRequest, place_of
 from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse, has_left
@@ -329,7 +330,10 @@ async def _transfer_file(jobs: Jobs, transfer: _Transfer) -> None:
     if await _needs_job(jobs, transfer, draft):
         # With `is_repeat`, a file counts as copied if the destination has the same content.
         work = work._replace(replace=transfer.may_replace, is_repeat=not transfer.is_move)
-        job = await jobs.start(work)
+        confirmed = None
+        if jobs.request.tests_etag:
+            confirmed = await _confirm_destination(jobs.request, transfer.target)
+        job = await jobs.start(work, confirmed)
         await jobs.wait(job)
     else:
         await _transfer_without_job(jobs.request, transfer)
@@ -388,6 +392,19 @@ def _has_other_content(located: Name, newest: ObjectVersion) -> bool:
     if not newest.has_data:
         return False
     return located.version is None or located.version.etag_text != newest.etag_text
+
+
+async def _confirm_destination(request: DavRequest, target: Name) -> Moment:
+    """Return a time at which the destination still had the content that the conditions tested.
+
+    Raises NotTransferred if it has changed. The job itself keeps what is written after that time.
+    """
+    storage = request.node.admin.storage
+    now = Moment(storage.clock.now_ms(), storage.tables.next_timestamp())
+    newest = await request.node.s3.objects.newest(target.files.bucket.id, target.path)
+    if newest is not None and _has_other_content(target, newest):
+        raise NotTransferred(Reason.NEWER)
+    return now
 
 
 async def _transfer_without_job(request: DavRequest, transfer: _Transfer) -> None:

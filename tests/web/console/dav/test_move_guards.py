@@ -544,3 +544,23 @@ def test_a_conditional_move_can_take_the_name_of_a_file_in_the_bin(box):
     box.store("a", "b")
     box.dav.ok("DELETE", "b")
     box.dav.ok("MOVE", "a", to="b", If=f"([{box.dav.ok('HEAD', 'a').headers['ETag']}])")
+
+
+@pytest.mark.parametrize("step", [(Run, "preview"), (FolderJobs, "start")])
+@pytest.mark.parametrize(
+    ("name", "test", "written", "status", "result"),
+    [
+        pytest.param("b", "[{}]", "b", 423, b"newer", id="changed"),
+        pytest.param("b", "[{}]", "other", 204, b"a", id="unchanged"),
+        pytest.param("free", "Not [{}]", "other", 201, b"a", id="still free"),
+        pytest.param("b", "Not <token>", "b", 204, b"a", id="no test of the ETag"),
+    ],
+)
+def test_a_destinations_etag_must_hold_for_a_job(box, step, name, test, written, status, result):
+    box.store("a", "b")
+    box.share("a")  # Only a job moves a link.
+    etag = box.dav.ok("HEAD", "b").headers["ETag"]
+    condition = f"<{box.dav.url(name)}> ({test.format(etag)})"
+    box.before(*step, lambda: box.write(written, b"newer"))
+    assert box.dav.status("MOVE", "a", to=name, If=condition) == status
+    assert box.dav.ok("GET", name).body == result
