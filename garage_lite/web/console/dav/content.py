@@ -15,7 +15,6 @@ from typing import Final
 from garage_lite.core.errors import (
     AccessDenied,
     BodyTooLarge,
-    NodeError,
     NoSuchBucket,
     NoSuchKey,
     PreconditionFailed,
@@ -177,12 +176,8 @@ async def put(request: DavRequest) -> HttpResponse:
     is_encoded = request.header("content-encoding") not in (None, "identity")
     if request.header("content-range") or is_encoded:
         raise DavError(400, "A file must be sent whole, and without a Content-Encoding.")
-    try:
-        name = await request.changeable(request.target)
-        condition = await _check_upload(request, name)
-    except NodeError:
-        _remember_early_failure(request)
-        raise
+    name = await request.changeable(request.target)
+    condition = await _check_upload(request, name)
 
     reply = HttpResponse(204 if name.exists else 201)
     stored_headers = type_headers(name)
@@ -205,20 +200,6 @@ async def _check_upload(request: DavRequest, name: Name) -> WriteCondition | Non
     await request.check_conditions(name)
     request.require_unlocked(name)
     return condition
-
-
-def _remember_early_failure(request: DavRequest) -> None:
-    """Remember that the node has failed a PUT before its body, so that the old file is kept.
-
-    The name is taken from the URL and the cached catalog, because its lookup may have failed.
-    """
-    store = request.node.s3
-    try:
-        bucket = store.catalog.resolve(request.target.bucket, request.key.id)
-    except NoSuchBucket:
-        return
-    name = Name(Tree(store, request.principal, bucket), request.target.path)
-    request.failed_uploads.add(request.key.id, name, request.now_s)
 
 
 async def _store_upload(

@@ -29,9 +29,9 @@ class _Failure(NamedTuple):
     at_s: float
 
 
-def _path_of(name: Name) -> bytes:
+def _composed(path: bytes) -> bytes:
     """Return a path in its composed Unicode form. An upload can fail before its form is known."""
-    return composed(name.path.decode()).encode()
+    return composed(path.decode()).encode()
 
 
 class FailedUploads:
@@ -41,12 +41,15 @@ class FailedUploads:
         self._failures = deque[_Failure](maxlen=_REMEMBERED_MAX)
 
     def add(self, key_id: str, name: Name, now_s: float) -> None:
-        self._failures.append(_Failure(key_id, name.files.bucket.id, _path_of(name), now_s))
+        self.add_path(key_id, name.files.bucket.id, name.path, now_s)
+
+    def add_path(self, key_id: str, bucket: bytes, path: bytes, now_s: float) -> None:
+        self._failures.append(_Failure(key_id, bucket, _composed(path), now_s))
 
     def forget(self, key_id: str, name: Name, now_s: float) -> None:
         """Forget an access key's failures to upload a file, because it has now succeeded."""
         for failure in self._recent_beside(key_id, name, now_s):
-            if failure.path == _path_of(name):
+            if failure.path == _composed(name.path):
                 self._failures.remove(failure)
 
     def forbids_deleting(self, key_id: str, name: Name, now_s: float) -> bool:
@@ -55,9 +58,9 @@ class FailedUploads:
             return False
         for failure in self._recent_beside(key_id, name, now_s):
             # The upload was for this file, or for a temporary one such as `a.doc.partial`.
-            if failure.path.startswith(_path_of(name)):
+            if failure.path.startswith(_composed(name.path)):
                 return True
-            if is_safety_copy_name(_path_of(name), document=failure.path):
+            if is_safety_copy_name(_composed(name.path), document=failure.path):
                 return True
         return False
 
@@ -66,7 +69,7 @@ class FailedUploads:
         if source.has_content or not target.has_content:
             return False
         failures = self._recent_beside(key_id, source, now_s)
-        return any(failure.path == _path_of(source) for failure in failures)
+        return any(failure.path == _composed(source.path) for failure in failures)
 
     def _recent_beside(self, key_id: str, name: Name, now_s: float) -> list[_Failure]:
         """Return an access key's failures of the last minute in the folder that has this name."""
@@ -76,5 +79,5 @@ class FailedUploads:
             if now_s - failure.at_s < _KEPT_SECONDS
             and failure.key_id == key_id
             and failure.bucket == name.files.bucket.id
-            and parent_of(failure.path) == parent_of(_path_of(name))
+            and parent_of(failure.path) == parent_of(_composed(name.path))
         ]

@@ -27,6 +27,7 @@ from garage_lite.web.console.dav.failed_uploads import FailedUploads
 from garage_lite.web.console.dav.locks import Locks
 from garage_lite.web.console.dav.login import Logins, credentials_of, is_upload
 from garage_lite.web.console.dav.request import DavRequest, is_finder
+from garage_lite.web.console.dav.target import Target
 from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.state.context import HEADERS, Console
 from garage_lite.web.http.discard import discard_body
@@ -123,6 +124,8 @@ class Drive:
             if isinstance(error, ConnectionError) and has_left(request):
                 raise
             _log_failure(request, error)
+            if request.method == "PUT" and isinstance(error, NodeError):
+                self._remember_failed_upload(request[KEY], http.target)
             reply = error_response(error, is_finder=is_finder(request.headers))
             request[NOTE] = reply.error_code
         if reply.status == 405 or request.method == "OPTIONS":
@@ -155,6 +158,22 @@ class Drive:
             dav_request.challenged_uploads = self._challenged_uploads.of(_origin_of(request))
             dav_request.failed_uploads = self._failed_uploads
             return await handler(dav_request)
+
+    def _remember_failed_upload(self, key_id: str, url: str) -> None:
+        """Keep the old file after the node has failed a PUT at any step (failed_uploads.py).
+
+        Without a quorum, even the login fails. So this goes by the key that the request names, the
+        URL and the cached catalog. A false name can only delay a deletion by one minute.
+        """
+        node = self._console.node
+        if node is None:
+            return
+        try:
+            target = Target.parse(url)
+            bucket = node.s3.catalog.resolve(target.bucket, key_id)
+        except (DavError, CallerError):  # The URL names no file that could be deleted.
+            return
+        self._failed_uploads.add_path(key_id, bucket.id, target.path, self._console.now_s)
 
     def _remember_if_challenged(
         self, request: web.BaseRequest, reply: HttpResponse

@@ -399,3 +399,24 @@ def test_a_document_is_kept_if_the_node_fails_before_it_reads_an_upload(
 def test_an_upload_fails_as_unavailable_if_its_bucket_cannot_be_looked_up(box):
     box.fail(type(box.node.catalog), "fetch_latest", Unavailable())
     assert box.drive(top="").status("PUT", "unknown/a", b"new") == 503
+
+
+@pytest.mark.parametrize(("method", "deletion"), [("PUT", 403), ("GET", 204)])
+def test_only_an_upload_whose_login_lacks_a_quorum_keeps_the_document(box, method, deletion):
+    box.store("a")
+    box.fail(type(box.node.catalog), "ensure_fresh", Unavailable())
+    assert box.dav.status(method, "a") == 503
+    assert box.dav.status("DELETE", "a") == deletion
+
+
+def test_an_upload_with_a_wrong_secret_does_not_keep_the_document(box):
+    box.store("a")
+    stranger = box.drive()
+    stranger.login = box.key.id, "wrong"
+    assert stranger.status("PUT", "a", b"new") == 401
+    box.dav.ok("DELETE", "a")
+
+
+def test_an_upload_fails_as_unavailable_while_the_node_starts(box):
+    box.console.node = None
+    assert box.dav.status("PUT", "a", b"new") == 503
