@@ -64,8 +64,6 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.share_links import ShareLink, ShareLinks, bucket_links
 from garage_lite.core.wire.features import Feature
 
-__all__ = ["LOWERED", "Fate", "Following", "Plan", "Sharing", "end_moves"]
-
 _NameTest = Callable[[bytes], Awaitable[bool]]
 """Answers a question about a file or folder by reading a listing."""
 
