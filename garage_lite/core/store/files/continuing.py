@@ -37,6 +37,8 @@ NOTES_MAX: Final = 256
 PREVIEW_VERSIONS: Final = 5000
 """The versions that a request looks at. A job looks at all of them before it moves a file."""
 _PAGE_VERSIONS: Final = 500
+OVERFLOWED: Final = "overflowed"
+"""In place of a digest, this names a lasting note which says that an unanswered one was dropped."""
 DROP: Final = 0
 """In place of an encoded note, this makes `StoppedRenames.change` drop only that note."""
 
@@ -96,6 +98,10 @@ def with_notes(
             answered.append(digest)
         else:
             unanswered.append(digest)
+    if len(unanswered) > NOTES_MAX:
+        # No move has this timestamp, so none ends the note. It goes last, so that it is kept.
+        notes[OVERFLOWED] = Note(timestamp_us=1, is_answered=False).encode()
+        unanswered.append(OVERFLOWED)
     kept = [*answered, *unanswered][-NOTES_MAX:]
     return {digest: notes[digest] for digest in kept}
 

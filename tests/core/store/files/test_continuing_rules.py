@@ -48,7 +48,9 @@ def test_an_answered_note_is_stored_with_a_negative_timestamp(stored, is_answere
         pytest.param({1}, {}, {"c": -2}, id="a rename's notes end together"),
         pytest.param(set(), {"a": DROP}, {"b": 1, "c": -2}, id="one is dropped alone"),
         pytest.param(set(), {"d": 3}, {"a": 1, "b": 1, "d": 3}, id="the answered one makes room"),
-        pytest.param(set(), {"d": 3, "e": 3}, {"b": 1, "d": 3, "e": 3}, id="then the oldest"),
+        pytest.param(
+            set(), {"d": 3, "e": 3}, {"d": 3, "e": 3, "overflowed": 1}, id="then the oldest"
+        ),
     ],
 )
 def test_which_notes_are_kept(monkeypatch, ended, added, expected):

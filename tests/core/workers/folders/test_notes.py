@@ -26,24 +26,32 @@ def stored(h):
 
 
 @pytest.mark.tier("medium")
-def test_a_repeated_move_keeps_its_files_after_its_note_was_crowded_out():
+@pytest.mark.parametrize("afterwards", ["the other moves are answered", "as an older node left it"])
+def test_a_repeated_move_keeps_its_files_after_its_note_was_crowded_out(afterwards):
     with closing(Box(versions=False)) as box:
 
         def move(source, target):
             return box.dav.status("MOVE", source, to=target)
 
-        box.store("Old/photo", "0/file")
+        numbers = range(NOTES_MAX // 4)
+        box.store("Old/photo", *(f"from{number}/file" for number in numbers))
         box.dav.has_left = True
         assert move("Old/", "New/") == 201
         # Each unanswered move has four notes, so these take the whole setting.
-        for number in range(NOTES_MAX // 4):
-            assert move(f"{number}/", f"{number + 1}/") == 201
+        for number in numbers:
+            assert move(f"from{number}/", f"to{number}/") == 201
         box.dav.has_left = False
-        assert move(f"{number + 1}/", "Other/") == 201  # Its answer makes a little room again.
+        if afterwards == "the other moves are answered":
+            for number in numbers[1:]:
+                assert move(f"from{number}/", f"to{number}/") == 204
+        else:
+            settings = SharedSettings(box.node.tables, box.node.catalog)
+            rows = [row for row in settings.get("stopped-renames") if row[0] != "overflowed"]
+            box.run(settings.change("stopped-renames", lambda _: rows))
 
         box.store("Old/later")
         assert move("Old/", "New/") == 204
-        assert box.keys() == ["New/later", "New/photo", "Other/file"]
+        assert box.keys()[:2] == ["New/later", "New/photo"]
 
 
 @simulated
