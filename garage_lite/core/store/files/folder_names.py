@@ -110,8 +110,11 @@ class FolderNames:
         return any([await self._exists(parent, each) for each in spellings(name)])
 
     async def granted(self, text: str) -> str:
-        """Return the folder of a grant, in which `alice` and `/alice/*` mean `alice/`, and `*` the
-        whole bucket. Raises InvalidArgument, also for a pattern or an address."""
+        """Return the prefix that a person means by the folder of a grant. It need not exist yet.
+
+        `alice` and `/alice/*` mean `alice/`, and `*` the empty prefix of the whole bucket. Raises
+        InvalidArgument, also for a pattern or an address, and Unavailable.
+        """
         if trim(text).startswith("s3://"):
             raise InvalidArgument(
                 "Give the prefix without s3:// and the bucket's name, as in alice/."
@@ -123,11 +126,11 @@ class FolderNames:
         try:
             match = await self.typed("", path)
         except Unavailable:
-            # ASCII has only one normalization, so such a grant can be given without a listing.
+            # Without a listing, an ASCII name is taken as typed. Another has several Unicode forms.
             if not path.isascii():
                 raise
             match = Found(existing="", new=f"{trim(path).strip('/')}/")
-        # A folder that exists may have any name.
+        # A folder that exists may have any name. In a new one, a wildcard would not expand.
         if not match.folder or _PATTERN_OR_CONTROL.search(match.new):
             raise InvalidArgument(
                 coded(

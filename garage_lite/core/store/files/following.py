@@ -137,7 +137,8 @@ class Following:
     async def plan(self, choice: Fate | None, stopped: StoppedRenames) -> Plan:
         """Return what the move would do with each grant and link, without changing anything.
 
-        `choice` is the user's answer about those that are in doubt. See `Plan.add`.
+        In a rename, each follows its files unless there is a `Doubt` about it. `choice` is the
+        user's answer about the doubtful ones, which `Plan.add` applies as far as the user may.
         """
         followers = self.followers()
         is_occupied = _cached(self._is_occupied)
@@ -150,6 +151,8 @@ class Following:
         async def meets_files(folder: _RenamedFolder) -> bool:
             return plan.is_merge and await is_occupied(folder.new)
 
+        # A folder is *unmerged* if its new name has no files, or only those of a stopped run of
+        # this rename. If all selected folders are, what looks like a merge only continues that run.
         plan.unmerged = await self._unmerged(meets_files, stopped)
         unmerged = set(plan.unmerged)
         plan.is_continued = unmerged.issuperset(map(self._digest, self._selected_folders()))

@@ -290,8 +290,8 @@ class Emptying:
         results = await self._objects.delete_many(self._bucket, requests)
         for entry, result in zip(removals.to_remove, results, strict=True):
             if isinstance(result, PreconditionFailed):
-                # With "all", a later write has replaced the entry. If that was an old one, the last
-                # phase reports the write. With another extent, the entry is no longer part of it.
+                # The file was written or restored after the listing. That needs a report only if
+                # the bucket was to end up empty, and only once: with the file's current entry.
                 if extent == "all" and entry.is_latest:
                     self.report.add_kept(entry, CallerError(LATER))
             elif isinstance(result, CallerError):

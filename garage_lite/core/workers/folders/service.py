@@ -236,13 +236,14 @@ class FolderJobs:
             record.done.files = max(record.done.files, record.total.files)
             record.done.size = max(record.done.size, record.total.size)
         log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
+        # Only a job that can resume needs its plan for grants and links.
         record.fates = {}
         record.unmerged = []
         try:
             await self._store.finish(record.id, replace(record, state=state))
         finally:
             await self._claims.withdraw(record)
-            record.state = state
+            record.state = state  # Only now, so that whoever sees the end can start another job.
             del self._runs[record.id]
             if all(each.record.owner != record.owner for each in self._runs.values()):
                 self._turns.pop(record.owner, None)

@@ -278,7 +278,8 @@ class FileDestination(LocalDestination):
         the same there, and is only reported.
         """
         unchecked = [path for path in paths_to(key) if not self._checked_folder.startswith(path)]
-        for path in unchecked or [key]:  # The key may be a prefix of the checked folder's name.
+        # After the folder `photos/`, a file `photos` would wrongly count as checked.
+        for path in unchecked or [key]:
             other_kind = path.removesuffix(b"/") if path.endswith(b"/") else path + b"/"
             if await self._exists(other_kind):
                 raise ObjectError(_CLASH)

@@ -67,7 +67,8 @@ def is_copy_of(wanted: Entry, found: Entry) -> bool:
 def plan_for(wanted: History, found: History, lost: Container[Entry] = ()) -> Plan:
     """Return how to give a key the source's versions in order, with the same one current.
 
-    The versions here that are in `lost` can't be read, so they are replaced.
+    `wanted` are the source's versions, at least one, and `found` those here. Both are newest first.
+    A version here that is in `lost` can't be read, so it does not count as a copy.
     """
 
     def is_readable_copy(entry: Entry, here: Entry) -> bool:

@@ -156,6 +156,7 @@ def _may_be_locked(context: AdminContext, one: BlockUser) -> bool:
 async def _purge(
     context: AdminContext, block: BlockHash, one: BlockUser, counts: LocalPurgeBlocksResponse
 ) -> None:
+    """Remove the version or open upload that uses a block, and then its reference to the block."""
     tables = context.storage.tables
     if isinstance(one.user, ObjectUser):
         bucket = context.catalog.bucket_by_id(one.reference.bucket)
@@ -172,7 +173,7 @@ async def _purge(
         try:
             await context.uploads.abort(one.reference.bucket, one.user.key, one.user.upload)
         except NoSuchUpload:
-            return
+            return  # It may have been completed, and its object then owns the reference.
         counts["uploadsDeleted"] += 1
     elif _may_be_locked(context, one):
         return  # The reference may belong to a locked version that is being written.

@@ -286,10 +286,10 @@ def safety(
     fetching: Collection[str] = (),
     following: Collection[str] = (),
 ) -> Safety:
-    """Return the redundancy of the worst partition, considering both rows and blocks.
+    """Return the fewest live copies of any rows or blocks, and whether reads and writes all work.
 
     `unsure` are the hex ids of the nodes that lack blocks or may lack rows, and `fetching` those
-    that lack blocks. Those in `following` have a backlog of forwarded blocks.
+    that lack blocks. Those in `following` still fetch new uploads from another replica.
     """
     lookup = context.layout.lookup
     current = context.layout.history.current
@@ -310,9 +310,10 @@ def safety(
     has_write_quorums = have_quorums(write_sets, states.accepting_writes)
     writable = not _refuses_writes(context, problems) and has_write_quorums
     readable = (
+        # Such a problem is lost data that no other node supplies.
         not any(problem.fails_reads for problem in problems)
         and all(can_read(each, states) for each in read_sets)
-        # Every request reads its key and its bucket, from a quorum of each active version.
+        # Every request reads its access key and its bucket, from a quorum of each active layout.
         and have_quorums(lookup.catalog_read_sets(), states.up)
         and can_read_forwarded_blocks(write_sets, states)
     )

@@ -93,7 +93,10 @@ def _hand_over(request: DavRequest, lock: Lock, status: int = 200) -> HttpRespon
 
 
 async def lock(request: DavRequest) -> HttpResponse:
-    """Handle a LOCK, which needs the right to write. A request without a body renews a lock."""
+    """Handle a LOCK. A request without a body renews a lock.
+
+    Only a key that may write the name gets a lock that binds others.
+    """
     lockinfo = await request.document("lockinfo")
     name = await request.changeable(request.target)
     try:
