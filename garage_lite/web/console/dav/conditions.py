@@ -89,9 +89,12 @@ def condition_at_commit(
     """Return what the store must check when it commits a change, or None if nothing.
 
     The store can't repeat a test of the date or of the If header. If the request has one, the file
-    must therefore still have the ETag of `version`, against which that test is made.
+    must therefore still have the ETag of `version`, and a free name must still be free. This is at
+    least as strict as the stated header that it replaces, which the caller checks beforehand.
     """
-    if has_other_tests and version is not None and not stated.if_match:
+    if has_other_tests:
+        if version is None:
+            return WriteCondition(if_none_match=ANY)
         return replace(stated, if_match=version.etag_text)
     if stated == WriteCondition():
         return None

@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.core.errors import CallerError
+from garage_lite.core.errors import CallerError, NoSuchKey, PreconditionFailed
 from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.saving_rules import Occasion
 from garage_lite.core.store.files.selection import Selection
+from garage_lite.core.store.files.transfer import NotTransferred, Reason
 from garage_lite.core.store.files.tree import Name
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.workers.folders.record import Kind, Request
@@ -81,6 +82,15 @@ async def delete_key(name: Name, condition: WriteCondition | None = None) -> Non
     (result,) = await name.files.delete([name.key], condition)
     if isinstance(result, CallerError):
         raise result
+
+
+async def delete_unless_changed(file: Name) -> None:
+    """Delete a file for a MOVE or COPY. Raises NotTransferred if it has changed or gone."""
+    assert file.version is not None
+    try:
+        await delete_key(file, WriteCondition(if_match=file.version.etag_text))
+    except (PreconditionFailed, NoSuchKey) as error:
+        raise NotTransferred(Reason.NEWER) from error
 
 
 async def delete_by_job(jobs: Jobs, folder: Name) -> None:

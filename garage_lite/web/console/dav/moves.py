@@ -12,6 +12,9 @@ client from destroying what the person did not mean to replace:
 - A destination is deleted for a folder's files only if a preview finds that they all can follow.
 - A file never replaces a folder that is not empty.
 - The empty file that a LOCK or a failed upload has left is not moved onto a document.
+- If the request tests an ETag, a file at the destination stays if it changes after that test (423).
+  The source and any other resource are tested only once. A source that changes later is transferred
+  with its new content.
 
 A folder is transferred by a job (jobs.py), and so is a file that has share links or may take long.
 """
@@ -37,6 +40,7 @@ from garage_lite.web.console.dav.deleting import (
     delete_by_job,
     delete_key,
     delete_name,
+    delete_unless_changed,
     refuse_if_only_looks_empty,
 )
 from garage_lite.web.console.dav.errors import DavError, not_transferred
@@ -198,7 +202,9 @@ async def _create_empty_folder(request: DavRequest, transfer: _Transfer) -> None
     """Make the destination an empty folder, and delete what is there if the client allows it."""
     target = transfer.target
     transfer.check_overwrite()
-    if target.exists:
+    if target.is_file:
+        await _delete_replaced_file(request, target)
+    elif target.is_folder:
         await delete_name(request, target)
     await target.files.write(target.path + b"/", EmptyBody(), ())
 
@@ -273,11 +279,19 @@ async def _delete_destination(jobs: Jobs, work: Request, target: Name) -> None:
         await refuse_if_only_looks_empty(target)
     await _require_clean_preview(trial, jobs.seconds_left)
     if not target.is_folder:
-        await delete_key(target)
+        await _delete_replaced_file(jobs.request, target)
         return
     if trial.notes.may_repeat:  # Another request has begun this transfer during the preview.
         raise DavError(423, "This folder is being moved or copied already.")
     await delete_by_job(jobs, target)
+
+
+async def _delete_replaced_file(request: DavRequest, target: Name) -> None:
+    """Delete the file that a folder replaces. If the request tests an ETag, a changed one stays."""
+    if request.tests_etag:
+        await delete_unless_changed(target)
+    else:
+        await delete_key(target)
 
 
 async def _require_clean_preview(trial: Run, seconds: float) -> None:
@@ -311,7 +325,7 @@ def _moves_placeholder_onto_file(request: DavRequest, transfer: _Transfer) -> bo
 async def _delete_placeholder(placeholder: Name) -> None:
     """Delete the empty file of a LOCK, if possible without leaving it in the bin."""
     if not await saving.discard(placeholder, Occasion.PLACEHOLDER_MOVED):
-        await delete_key(placeholder)
+        await delete_unless_changed(placeholder)
 
 
 async def _transfer_file(jobs: Jobs, transfer: _Transfer) -> None:
@@ -408,7 +422,11 @@ async def _confirm_destination(request: DavRequest, target: Name) -> Moment:
 
 
 async def _transfer_without_job(request: DavRequest, transfer: _Transfer) -> None:
-    """Move or copy a file. If the request tests an ETag, a destination that has changed stays."""
+    """Move or copy a file. If the request tests an ETag, a destination that has changed stays.
+
+    The exception is a safety copy that is overwritten just as it returns to its document. The new
+    content then becomes an old version of that document (`saving.return_safety_copy`).
+    """
     source = transfer.source
     target = transfer.target
     if request.tests_etag:

@@ -1,11 +1,13 @@
 """What a MOVE or COPY replaces and deletes, also when it is slow, repeated or refused."""
 
+from contextlib import closing
+
 import pytest
 
 from garage_lite.core.model.accounts import Level
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store import bucket_settings
-from garage_lite.core.store.files import tree
+from garage_lite.core.store.files import saving, tree
 from garage_lite.core.store.files.tree import Tree
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.sse_s3 import default_document
@@ -13,6 +15,7 @@ from garage_lite.core.workers.folders import tasks
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.web.console.dav import jobs, moves
+from tests.web.console.dav.simulated import Box
 from tests.web.s3.auth.policies import deny
 
 SLOW_SECONDS = 3
@@ -564,3 +567,56 @@ def test_a_destinations_etag_must_hold_for_a_job(box, step, name, test, written,
     box.before(*step, lambda: box.write(written, b"newer"))
     assert box.dav.status("MOVE", "a", to=name, If=condition) == status
     assert box.dav.ok("GET", name).body == result
+
+
+@pytest.mark.parametrize(
+    ("method", "depth"), [("MOVE", "infinity"), ("COPY", "infinity"), ("COPY", "0")]
+)
+@pytest.mark.parametrize(
+    ("test", "written", "status"),
+    [
+        pytest.param("[{}]", b"newer", 423, id="changed"),
+        pytest.param("[{}]", b"b", 204, id="the same content"),
+        pytest.param("Not <token>", b"newer", 204, id="no test of the ETag"),
+    ],
+)
+def test_a_folder_replaces_a_file_only_while_its_etag_holds(
+    box, method, depth, test, written, status
+):
+    box.store("b", "old/a")
+    etag = box.dav.ok("HEAD", "b").headers["ETag"]
+    condition = f"<{box.dav.url('b')}> ({test.format(etag)})"
+    box.before(Tree, "delete", lambda: box.write("b", written))
+    assert box.dav.status(method, "old", to="b", Depth=depth, If=condition) == status
+    if status == 423:
+        assert box.keys() == ["b", "old/a"]
+    else:
+        assert box.keys()[0].startswith("b/")
+
+
+@pytest.mark.parametrize("versions", [True, False])
+def test_a_folder_stays_if_the_tested_file_has_been_deleted(versions):
+    with closing(Box(versions=versions)) as box:
+        box.store("b", "old/a")
+        condition = f"<{box.dav.url('b')}> ([{box.dav.ok('HEAD', 'b').headers['ETag']}])"
+        box.before(Run, "preview", lambda: box.dav.ok("DELETE", "b"))
+        assert box.dav.status("MOVE", "old", to="b", If=condition) == 423
+        assert box.keys() == ["old/a"]
+
+
+def test_a_placeholder_stays_if_it_gets_content_during_its_move(box):
+    box.store("a")
+    token = box.dav.lock("new")
+    box.before(saving, "discard", lambda: box.write("new", b"newer"))
+    assert box.dav.status("MOVE", "new", to="a", If=f"({token})") == 423
+    assert box.dav.ok("GET", "new").body == b"newer"
+
+
+def test_a_conditional_move_keeps_a_file_that_has_replaced_a_safety_copy(box):
+    box.store("a")
+    box.dav.ok("MOVE", "a", to="a~")
+    box.store("a")
+    condition = f"<{box.dav.url('a~')}> ([{box.dav.ok('HEAD', 'a~').headers['ETag']}])"
+    box.before(saving, "move", lambda: box.write("a~", b"newer"))
+    assert box.dav.status("MOVE", "a", to="a~", If=condition) == 423
+    assert box.dav.ok("GET", "a~").body == b"newer"

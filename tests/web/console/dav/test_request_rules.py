@@ -132,9 +132,16 @@ def test_only_the_etag_or_the_date_of_an_upload_revalidates(name, headers, statu
     ("headers", "current", "has_other_tests", "expected"),
     [
         ({}, version(), False, None),
-        ({}, None, True, None),
+        ({}, None, True, WriteCondition(if_none_match="*")),
         ({}, version(), True, WriteCondition(if_match=ETAG.strip('"'))),
-        ({"if-match": OTHER_ETAG}, version(), True, WriteCondition(if_match=OTHER_ETAG)),
+        ({"if-match": "*"}, version(), True, WriteCondition(if_match=ETAG.strip('"'))),
+        ({"if-match": ETAG}, version(), False, WriteCondition(if_match=ETAG)),
+        (
+            {"if-none-match": OTHER_ETAG},
+            version(),
+            True,
+            WriteCondition(if_none_match=OTHER_ETAG, if_match=ETAG.strip('"')),
+        ),
         ({"if-none-match": "*"}, None, False, WriteCondition(if_none_match="*")),
         ({"if-none-match": "JoplinIgnore-123"}, version(), False, None),
     ],

@@ -7,6 +7,7 @@ import pytest
 from garage_lite.core.errors import DiskFull, Unavailable
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.former_names import drive_rename
+from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.tree import Tree
 from garage_lite.core.store.objects.service import Objects
 from tests.web.console.dav.client import EXPLORER, FINDER, date_body, digest
@@ -201,6 +202,42 @@ def test_a_condition_keeps_a_file_that_is_written_after_its_check(box, method, c
     box.before(Tree, commit, lambda: box.write("a", b"newer"))
     assert box.dav.status(method, "a", **{header: values[header]}) == 412
     assert box.dav.ok("GET", "a").body == b"newer"
+
+
+@pytest.mark.parametrize(("method", "commit"), [("PUT", "write"), ("DELETE", "delete")])
+def test_if_match_for_any_file_does_not_weaken_the_if_header(box, method, commit):
+    box.store("a")
+    etag = box.dav.ok("HEAD", "a").headers["ETag"]
+    box.before(Tree, commit, lambda: box.write("a", b"newer"))
+    assert box.dav.status(method, "a", If_Match="*", If=f"([{etag}])") == 412
+    assert box.dav.ok("GET", "a").body == b"newer"
+
+
+@pytest.mark.parametrize("headers", [{"If": '(Not ["other"])'}, {"If_Unmodified_Since": DATE}])
+def test_a_condition_on_a_free_name_keeps_a_file_that_arrives_after_its_check(box, headers):
+    box.dav.ok("PUT", "stays free", **headers)
+    box.before(Tree, "write", lambda: box.write("a", b"newer"))
+    assert box.dav.status("PUT", "a", **headers) == 412
+    assert box.dav.ok("GET", "a").body == b"newer"
+
+
+@pytest.mark.parametrize("name", ["~$a.doc", "a~"], ids=["a lock file", "a safety copy"])
+def test_a_condition_keeps_an_editors_file_that_is_written_after_its_check(box, name):
+    box.store("a")
+    box.dav.ok("MOVE", "a", to="a~")
+    box.dav.ok("PUT", "~$a.doc", b"")
+    etag = box.dav.ok("HEAD", name).headers["ETag"]
+    box.before(saving, "discard", lambda: box.dav.ok("PUT", name, WORD_LOCK))
+    assert box.dav.status("DELETE", name, If_Match=etag) == 412
+    assert box.dav.ok("GET", name).body == WORD_LOCK
+
+
+def test_a_safety_copy_may_be_deleted_by_two_requests_at_once(box):
+    box.store("a")
+    box.dav.ok("MOVE", "a", to="a~")
+    box.before(saving, "return_safety_copy", lambda: box.dav.ok("DELETE", "a~"))
+    box.dav.ok("DELETE", "a~")
+    assert box.histories() == {"a": [b"a"]}
 
 
 def test_without_a_condition_the_last_upload_wins(box):
