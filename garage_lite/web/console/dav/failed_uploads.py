@@ -9,7 +9,6 @@ The times are monotonic.
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Final, NamedTuple
 
 from garage_lite.core.store.files.saving_rules import is_safety_copy_name
@@ -20,13 +19,15 @@ from garage_lite.core.text.normalize import composed
 SAVE_HAS_FAILED: Final = "Saving this file has just failed, so it is kept for one minute."
 _KEPT_SECONDS: Final = 60
 _REMEMBERED_MAX: Final = 256
+"""Beyond this many, the oldest failure is forgotten even if its minute has not passed."""
 
 
 class _Failure(NamedTuple):
+    """A file that an access key has failed to upload, once or several times."""
+
     key_id: str
     bucket: bytes
     path: bytes
-    at_s: float
 
 
 def _composed(path: bytes) -> bytes:
@@ -38,19 +39,25 @@ class FailedUploads:
     """The latest uploads that have failed on one node."""
 
     def __init__(self) -> None:
-        self._failures = deque[_Failure](maxlen=_REMEMBERED_MAX)
+        self._failed_at_s: dict[_Failure, float] = {}
+        """The last time of each failure, oldest first."""
 
     def add(self, key_id: str, name: Name, now_s: float) -> None:
         self.add_path(key_id, name.files.bucket.id, name.path, now_s)
 
     def add_path(self, key_id: str, bucket: bytes, path: bytes, now_s: float) -> None:
-        self._failures.append(_Failure(key_id, bucket, _composed(path), now_s))
+        failure = _Failure(key_id, bucket, _composed(path))
+        self._failed_at_s.pop(failure, None)  # This makes it the newest in the order.
+        self._failed_at_s[failure] = now_s
+        if len(self._failed_at_s) > _REMEMBERED_MAX:
+            oldest = next(iter(self._failed_at_s))
+            del self._failed_at_s[oldest]
 
     def forget(self, key_id: str, name: Name, now_s: float) -> None:
-        """Forget an access key's failures to upload a file, because it has now succeeded."""
+        """Forget an access key's failure to upload a file, because it has now succeeded."""
         for failure in self._recent_beside(key_id, name, now_s):
             if failure.path == _composed(name.path):
-                self._failures.remove(failure)
+                del self._failed_at_s[failure]
 
     def forbids_deleting(self, key_id: str, name: Name, now_s: float) -> bool:
         """Return whether a file may hold the last saved content of one whose upload has failed."""
@@ -75,8 +82,8 @@ class FailedUploads:
         """Return an access key's failures of the last minute in the folder that has this name."""
         return [
             failure
-            for failure in self._failures
-            if now_s - failure.at_s < _KEPT_SECONDS
+            for failure, at_s in self._failed_at_s.items()
+            if now_s - at_s < _KEPT_SECONDS
             and failure.key_id == key_id
             and failure.bucket == name.files.bucket.id
             and parent_of(failure.path) == parent_of(_composed(name.path))

@@ -163,10 +163,12 @@ class Drive:
         """Keep the old file after the node has failed a PUT at any step (failed_uploads.py).
 
         Without a quorum, even the login fails. So this goes by the key that the request names, the
-        URL and the cached catalog. A false name can only delay a deletion by one minute.
+        URL and the cached catalog. A name that is no key's id is ignored. While logins fail, a
+        client that knows only a key's id can delay that key's deletions by one minute, or fill the
+        table so that earlier failures are forgotten.
         """
         node = self._console.node
-        if node is None:
+        if node is None or node.s3.catalog.key(key_id) is None:
             return
         try:
             target = Target.parse(url)

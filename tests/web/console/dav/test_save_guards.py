@@ -10,6 +10,7 @@ from garage_lite.core.model.former_names import drive_rename
 from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.tree import Tree
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.web.console.dav import failed_uploads
 from tests.web.console.dav.client import EXPLORER, FINDER, date_body, digest
 from tests.web.console.dav.habits import AGENTS, DATE, WORD_LOCK, replay
 from tests.web.console.dav.simulated import Box
@@ -444,6 +445,26 @@ def test_only_an_upload_whose_login_lacks_a_quorum_keeps_the_document(box, metho
     box.fail(type(box.node.catalog), "ensure_fresh", Unavailable())
     assert box.dav.status(method, "a") == 503
     assert box.dav.status("DELETE", "a") == deletion
+
+
+def test_an_upload_that_the_node_fails_is_remembered_once(box, monkeypatch):
+    monkeypatch.setattr(failed_uploads, "_REMEMBERED_MAX", 2)
+    box.store("a", "b")
+    for name in ("a", "b"):
+        box.fail(Tree, "write", Unavailable())
+        assert box.dav.status("PUT", name, b"new") == 503
+    assert [box.dav.status("DELETE", name) for name in ("a", "b")] == [403, 403]
+
+
+def test_an_upload_that_names_no_key_does_not_displace_a_failure(box, monkeypatch):
+    monkeypatch.setattr(failed_uploads, "_REMEMBERED_MAX", 1)
+    box.store("a")
+    stranger = box.drive()
+    stranger.login = "unknown", "wrong"
+    for dav in (box.dav, stranger):
+        box.fail(type(box.node.catalog), "ensure_fresh", Unavailable())
+        assert dav.status("PUT", "a", b"new") == 503
+    assert box.dav.status("DELETE", "a") == 403
 
 
 def test_an_upload_with_a_wrong_secret_does_not_keep_the_document(box):

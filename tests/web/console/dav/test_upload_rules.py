@@ -140,6 +140,20 @@ def test_a_failure_binds_one_key_for_one_minute():
     assert not failed.forbids_deleting("phone", file(b"a"), now_s=100)
 
 
+def test_a_repeated_failure_takes_one_entry_and_counts_from_its_last_time():
+    failed = after_failure_of(b"first", *[b"again"] * 300)
+    assert failed.forbids_deleting("laptop", file(b"first"), now_s=100)
+    failed.add("laptop", free_name(b"again"), now_s=150)
+    assert failed.forbids_deleting("laptop", file(b"again"), now_s=200)
+
+
+def test_a_full_table_forgets_the_file_whose_last_failure_is_the_oldest():
+    others = [b"in/%d" % number for number in range(255)]
+    failed = after_failure_of(b"a", b"b", b"a", *others)
+    assert failed.forbids_deleting("laptop", file(b"a"), now_s=100)
+    assert not failed.forbids_deleting("laptop", file(b"b"), now_s=100)
+
+
 def test_a_success_ends_only_the_failure_of_the_same_file():
     failed = after_failure_of(b"a", b"b")
     failed.forget("laptop", file(b"a"), now_s=100)
