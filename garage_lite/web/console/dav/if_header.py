@@ -42,12 +42,15 @@ class StateList(NamedTuple):
 
 
 def parse_if(header: str) -> list[StateList]:
-    """Return the lists of an If header. A URL applies to those after it. Raises DavError."""
+    """Return the lists of an If header. A URL applies to those after it. Raises DavError.
+
+    A URL after the last list is accepted and ignored, but a header that has only URLs is refused.
+    """
     lists: list[StateList] = []
     url = None
     parts: Iterator[str] = iter(_PART.findall(header))
     for part in parts:
-        if part.startswith("<"):
+        if part.startswith("<") and part.endswith(">"):
             url = part[1:-1]
         elif part == "(":
             lists.append(StateList(url, _parse_tests(parts)))
@@ -68,6 +71,8 @@ def _parse_tests(parts: Iterator[str]) -> list[StateTest]:
         if part in ("(", ")", "<", "["):
             break
         if part.lower() == "not":
+            if is_negated:  # The grammar allows one `Not` for each test.
+                break
             is_negated = True
             continue
         # A bare word counts as a token, because Windows may leave out the angle brackets.

@@ -73,6 +73,15 @@ def test_an_unreadable_if_header(header):
     assert refusal_of(parse_if, header) == 400
 
 
+@pytest.mark.parametrize("header", ["< (token)", "(token) <", "(Not Not <a>)", "(not NOT [a])"])
+def test_an_unclosed_url_or_a_double_negation_is_refused(header):
+    assert refusal_of(parse_if, header) == 400
+
+
+def test_a_url_after_the_last_list_is_ignored():
+    assert parse_if("(<token>) </a>") == parse_if("(<token>)")
+
+
 @pytest.mark.parametrize(
     ("text", "current", "expected"),
     [
