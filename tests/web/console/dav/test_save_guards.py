@@ -449,6 +449,7 @@ def test_only_an_upload_whose_login_lacks_a_quorum_keeps_the_document(box, metho
 
 def test_an_upload_that_the_node_fails_is_remembered_once(box, monkeypatch):
     monkeypatch.setattr(failed_uploads, "_REMEMBERED_MAX", 2)
+    box.forget_locks_and_logins()  # The new table has the lower limit.
     box.store("a", "b")
     for name in ("a", "b"):
         box.fail(Tree, "write", Unavailable())
@@ -458,6 +459,7 @@ def test_an_upload_that_the_node_fails_is_remembered_once(box, monkeypatch):
 
 def test_an_upload_that_names_no_key_does_not_displace_a_failure(box, monkeypatch):
     monkeypatch.setattr(failed_uploads, "_REMEMBERED_MAX", 1)
+    box.forget_locks_and_logins()  # The new table has the lower limit.
     box.store("a")
     stranger = box.drive()
     stranger.login = "unknown", "wrong"
