@@ -60,6 +60,13 @@ class Namesake(NamedTuple):
         return token_of(self.version) not in replaces
 
 
+class ReceivedPart(NamedTuple):
+    """A part of an unfinished upload. The console's script gets the fields in this order."""
+
+    etag: str
+    size: int
+
+
 class _CheckedBody:
     """A body that runs a check after its last byte."""
 
@@ -174,14 +181,15 @@ class Writing(Scope):
             PartRequest(self.bucket, key, upload, number, body)
         )
 
-    async def parts(self, key: bytes, upload: VersionId) -> dict[int, tuple[str, int]]:
+    async def parts(self, key: bytes, upload: VersionId) -> dict[int, ReceivedPart]:
         """Return the ETag and size of each part that has arrived, to whoever may add the others."""
         await self.authorize(self.rights.facts("UploadPart", key))
-        parts: dict[int, tuple[str, int]] = {}
+        parts: dict[int, ReceivedPart] = {}
         marker: int | None = 0
         while marker is not None:
             page = await self.store.uploads.list_parts(self.bucket.id, key, upload, marker)
-            parts |= {number: (part.etag_text, part.size) for number, part in page.parts}
+            for number, part in page.parts:
+                parts[number] = ReceivedPart(part.etag_text, part.size)
             marker = page.next_marker
         return parts
 
