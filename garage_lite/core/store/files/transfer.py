@@ -188,7 +188,7 @@ class Transfers(Scope):
         except NoSuchKey as error:
             raise NotTransferred(Reason.GONE) from error
         except PreconditionFailed as error:
-            if _is_folder_marker(transfer.key, version):
+            if is_folder_marker(transfer.key, version.size):
                 return  # The folder exists already, and the two are merged.
             raise NotTransferred(Reason.NEWER if transfer.replace else Reason.EXISTS) from error
 
@@ -199,7 +199,7 @@ class Transfers(Scope):
 
         Raises NotTransferred if `keeps` protects what the new name holds now.
         """
-        if not transfer.replace or _is_folder_marker(transfer.key, version):
+        if not transfer.replace or is_folder_marker(transfer.key, version.size):
             return WriteCondition(if_none_match=ANY)
         if self.keeps is None:
             return None
@@ -417,9 +417,9 @@ def _rename_attempts(drive_options: Options | None) -> list[Options]:
     return [drive_options, drive_options._replace(extent="current")]
 
 
-def _is_folder_marker(key: bytes, version: ObjectVersion) -> bool:
+def is_folder_marker(key: bytes, size: int) -> bool:
     """Return whether an object only stands for a folder. One with content counts as a file."""
-    return key.endswith(b"/") and version.size == 0
+    return key.endswith(b"/") and size == 0
 
 
 def _check_length(new_key: bytes) -> None:
@@ -443,7 +443,7 @@ def _check_unchanged(authorized: ObjectVersion, current: ObjectVersion) -> None:
 
 async def _check_new_name_is_free(transfer: FileTransfer, version: ObjectVersion) -> None:
     """Raise NotTransferred if a file is in the way. Two folders of the same name are merged."""
-    if transfer.replace or _is_folder_marker(transfer.key, version):
+    if transfer.replace or is_folder_marker(transfer.key, version.size):
         return
     if await transfer.target._stored(transfer.new_key) is not None:
         raise NotTransferred(Reason.EXISTS)

@@ -20,6 +20,7 @@ from garage_lite.core.store.files.folder_names import spellings
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.selection import parent_of, paths_to
 from garage_lite.core.store.files.service import Files
+from garage_lite.core.store.files.transfer import is_folder_marker
 from garage_lite.core.store.listing.pages import ListEntry, ListMarker, ListPage
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.normalize import composed
@@ -178,7 +179,9 @@ class Tree(Files):
         after = b""
         while True:
             page = await self.list_below(folder, after, LIST_KEYS_MAX)
-            keys = [entry.key for entry in page.entries if not _is_folder_marker(entry)]
+            keys = [
+                entry.key for entry in page.entries if not is_folder_marker(entry.key, entry.size)
+            ]
             if keys:
                 return not any(map(_is_file_path, keys))
             if page.next is None:
@@ -269,10 +272,6 @@ class Tree(Files):
             for entry in page.entries
             if _is_file_path(entry.key) and entry.key + b"/" not in folders
         ]
-
-
-def _is_folder_marker(entry: ListEntry) -> bool:
-    return entry.key.endswith(b"/") and entry.size == 0
 
 
 def _is_file_path(key: bytes) -> bool:
