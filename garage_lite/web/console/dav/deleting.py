@@ -1,7 +1,8 @@
 """Deletes the file or folder that a client names in a DELETE, or replaces by a MOVE or COPY.
 
 The file service checks the access key's right for each file, and the files go to the bin if the
-bucket has one. An editor's own files and safety copies skip it (core/store/files/saving.py).
+bucket has one. Two kinds of file are not deleted (core/store/files/saving.py): an editor's own
+files are removed permanently, and a safety copy becomes an old version of its document.
 
 A DELETE is refused if its conditions fail, if another program holds a lock, or if a save of the
 file has just failed. It is also refused for a folder that only looks empty on the drive, because
@@ -51,7 +52,7 @@ async def delete(request: DavRequest) -> HttpResponse:
 
 
 async def _clear_away_if_left_by_editor(name: Name) -> bool:
-    """Discard an editor's own file or empty folder, or return a safety copy to its document.
+    """Remove an editor's own file or empty folder, or return a safety copy to its document.
 
     Return False if the name is none of these, and still has to be deleted.
     """

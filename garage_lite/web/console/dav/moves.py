@@ -323,7 +323,7 @@ def _moves_placeholder_onto_file(request: DavRequest, transfer: _Transfer) -> bo
 
 
 async def _delete_placeholder(placeholder: Name) -> None:
-    """Delete the empty file of a LOCK, if possible without leaving it in the bin."""
+    """Remove the empty file of a LOCK permanently. If it can't be discarded, delete it instead."""
     if not await saving.discard(placeholder, Occasion.PLACEHOLDER_MOVED):
         await delete_unless_changed(placeholder)
 
