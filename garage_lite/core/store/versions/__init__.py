@@ -14,5 +14,5 @@ returns a position from which the caller can continue, so the node keeps no stat
     rename_copy     stores one copy
     rename_removal  removes the copied versions from the old name
     rename_batch    moves many short histories at once
-    emptying        empties a bucket, its bin or its history
+    emptying        empties a bucket or its bin, or removes its old versions
 """

@@ -1,4 +1,4 @@
-"""Empties a bucket, its bin or its history, in steps.
+"""Empties a bucket or its bin, or removes its old versions, in steps.
 
 It removes versions permanently, because their owner has chosen an `Extent` and confirmed it. These
 rules keep it from removing more:
@@ -8,7 +8,12 @@ rules keep it from removing more:
   never makes an overwritten or deleted version current again.
 - Locks are never bypassed. A delete marker stays while it hides a version that was not removed.
 - Emptying only the bin removes a version only on the condition that its file is still deleted.
-  Emptying the history removes an old version only if it is still an old one.
+  The extent "history" removes an old version only if it is still an old one.
+
+The last rule keeps a file that is restored meanwhile, with one limit. In a cluster, the check and
+the removal are not one step (see `DeleteKey.only_if_old`). A restore that arrives within the round
+trip of the removal can therefore report success and still be too late. Even then, the version that
+is removed is one whose removal the owner has confirmed.
 """
 
 from __future__ import annotations
@@ -193,8 +198,9 @@ def removal_request(entry: VersionEntry, extent: Extent, bucket: Bucket) -> Dele
     """Return the request that removes an entry, but no later write that has taken over its id.
 
     A file may have been restored since it was listed. So emptying the bin requires that the key has
-    no current file, and emptying the history that an old entry is still old. The history also uses
-    the bin's condition for the id "null", which new files get too unless versioning is enabled.
+    no current file, and removing old versions requires that an old entry is still old. The latter
+    also uses the bin's condition for the id "null", which new files get too unless versioning is
+    enabled.
     """
     request = DeleteKey(
         entry.key,
