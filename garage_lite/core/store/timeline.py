@@ -64,6 +64,7 @@ class Origin(NamedTuple):
 
 
 def origin_of(entry: VersionEntry) -> Origin | None:
+    """Decode ORIGIN. Return None unless a restore has recorded what this version is a copy of."""
     fields = entry.attributes.get(ORIGIN)
     return None if fields is None else Origin(*fields[: len(Origin._fields)])
 

@@ -2,9 +2,10 @@
 
 The result is shown in a preview or a report. It grants and refuses nothing.
 
-Rights are compared for samples: the first key of each *place*. A place is a selected item, or a
-folder in it that a grant, a link or a policy names, under its old or its new name. Conditions on
-addresses, tags and the like can't be evaluated here. Their statements are among the `mentions`.
+Rights are compared for samples: the first key with each of some prefixes. These are the selected
+items, and the folders in them that a grant, a link or a policy names, under their old or their new
+names. Conditions on addresses, tags and the like can't be evaluated here. Their statements are
+among the `mentions`.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ class Party(NamedTuple):
     account: str = ""
     """The id of the account that it is or belongs to."""
     id: str = ""
-    """Tells links to the same place apart."""
+    """Tells links to the same file or folder apart."""
 
 
 @dataclass(slots=True)
@@ -71,7 +72,7 @@ class Effects:
     """The grants and links that take the new name."""
     mentions: list[Mention] = field(default_factory=list)
     is_partial: bool = False
-    """Whether there were more places to compare than samples."""
+    """Whether there were more prefixes to compare than samples."""
 
 
 class LeftBehind(NamedTuple):
@@ -223,14 +224,14 @@ class Comparison:
 
     async def effects(self) -> Effects:
         """Return who gains or loses access, and which grants and links follow."""
-        places = self._places()
+        prefixes = self._prefixes_to_sample()
         samples = []
-        for place in places[:SAMPLES_MAX]:
-            sample = await self._sample(place)
+        for prefix in prefixes[:SAMPLES_MAX]:
+            sample = await self._sample(prefix)
             if sample is not None:
                 samples.append(sample)
 
-        effects = Effects(is_partial=len(places) > SAMPLES_MAX)
+        effects = Effects(is_partial=len(prefixes) > SAMPLES_MAX)
         readers = await self._add_changed_rights(effects, samples)
         await self._add_followers(effects, readers)
         effects.mentions = self._mentions()
@@ -340,9 +341,9 @@ class Comparison:
         if self._source.versioning.value == Versioning.OFF:
             return None
         keys = []
-        for place in self._places()[:SAMPLES_MAX]:
-            sample = await self._sample(place)
-            keys.append(place.decode() if sample is None else sample.old)
+        for prefix in self._prefixes_to_sample()[:SAMPLES_MAX]:
+            sample = await self._sample(prefix)
+            keys.append(prefix.decode() if sample is None else sample.old)
 
         readers = []
         for rights in self._parties():
@@ -368,18 +369,18 @@ class Comparison:
 
     # --- samples
 
-    def _places(self) -> list[bytes]:
+    def _prefixes_to_sample(self) -> list[bytes]:
         """Return the selected files and folders whose rights may differ from each other."""
         items = self._chosen.items
         # One file stands for all selected files of its folder.
         files = {parent_of(item.source): item.source for item in items if not item.is_folder}
-        places = list(files.values())
+        prefixes = list(files.values())
         for name in sorted(set(map(str.encode, self._names_with_rules()))):
-            places += self._places_at(name)
-        places += (item.source for item in items if item.is_folder)
-        return list(dict.fromkeys(places))
+            prefixes += self._selected_paths_named(name)
+        prefixes += (item.source for item in items if item.is_folder)
+        return list(dict.fromkeys(prefixes))
 
-    def _places_at(self, name: bytes) -> list[bytes]:
+    def _selected_paths_named(self, name: bytes) -> list[bytes]:
         """Return the selected paths that have this name now, or are going to get it."""
         moving_there = [
             item.source + name.removeprefix(item.target)
@@ -399,13 +400,13 @@ class Comparison:
                     yield from map(literal_start, statement.objects.texts)
         yield from (link.key for link in self._links if link.kind == LinkKind.FOLDER)
 
-    async def _sample(self, place: bytes) -> _Sample | None:
-        """Return both names of the first key in a place, if it has one and that is selected."""
-        page = await self._sharing.listing.versions(self._source.id, prefix=place, limit=1)
+    async def _sample(self, prefix: bytes) -> _Sample | None:
+        """Return both names of the first key with a prefix, if it has one and that is selected."""
+        page = await self._sharing.listing.versions(self._source.id, prefix=prefix, limit=1)
         if not page.entries:
             return None
         item = self._chosen.items[0]
-        if self._chosen.is_contents and place == item.source:
+        if self._chosen.is_contents and prefix == item.source:
             # This folder's first key need not be selected, so a made-up name stands for its files.
             return _Sample(f"{item.source.decode()}_", f"{item.target.decode()}_")
         old = page.entries[0].key

@@ -1,8 +1,9 @@
-"""Renames one key within a bucket, with all its versions and delete markers.
+"""Renames one key within a bucket, normally with all its versions and delete markers.
 
 A rename removes the versions of the old name, for a requester whom `RenameRequest.authorize` lets
 move them. It replaces a file under the new name only if the request says so (`rename_rules.py`).
-A version is removed only after its copy is durable, so an interruption loses nothing.
+With versioning, that file stays as an old version. Without versioning, it is removed permanently.
+A version of the old name is removed only after its copy is durable, so an interruption loses none.
 
 One *pass* moves the versions that the old name has at its start:
 
@@ -68,7 +69,9 @@ class Renamed(NamedTuple):
     version: ObjectVersion
     """The newest version under the new name that came from the old one, or its delete marker."""
     is_complete: bool
-    """False if a concurrent write to the old name has not been moved, and stays there."""
+    """False if a concurrent write to the old name has not been moved, and stays there.
+
+    A write that meets `Obstacle.GONE` does not count (see `_Rename.run`)."""
 
 
 async def check_rename(storage: Storage, request: RenameRequest) -> None:
@@ -83,7 +86,9 @@ async def check_rename(storage: Storage, request: RenameRequest) -> None:
 async def rename(
     storage: Storage, request: RenameRequest, batches: RenameBatches | None = None
 ) -> Renamed:
-    """Give all versions and delete markers of a key the new name. They are durable on return.
+    """Give the new name to those versions of a key that `request.options.extent` chooses.
+
+    By default, these are all its versions and delete markers. They are durable on return.
 
     The errors of `check_rename` leave both keys unchanged, unless their cause arose during the
     rename. After that or any other error, such as DiskFull, every version exists under at least
@@ -109,6 +114,10 @@ class _Rename:
         """Move the history, and then what was written to the old name meanwhile.
 
         The file has its new name after the first pass, so the refusal of a later one is no error.
+        It leaves the rename incomplete, unless the obstacle is GONE. Then there is nothing that
+        this request could still move: the old name is empty, or the write is a deletion that the
+        extent leaves there, or the history that a safety copy was to join has been removed. In the
+        last two cases, the write stays under the old name as if it had come after the rename.
         """
         renamed = await self._pass(batches, previous_head_copy=None)
         for _ in range(_LATER_PASSES_MAX):
@@ -117,7 +126,8 @@ class _Rename:
             try:
                 renamed = await self._pass(batches=None, previous_head_copy=renamed.version)
             except RenameRefused as refusal:
-                return Renamed(renamed.version, is_complete=refusal.obstacle is Obstacle.GONE)
+                has_nothing_to_move = refusal.obstacle is Obstacle.GONE
+                return Renamed(renamed.version, is_complete=has_nothing_to_move)
             except AccessDenied:
                 break
         return renamed
@@ -237,16 +247,16 @@ class _Copier:
         if join.head_goes is HeadGoes.ALREADY_COPIED:
             return join.copies[join.head.id]
 
-        stamp = self._storage.tables.next_timestamp()
+        clock_value = self._storage.tables.next_timestamp()
         now_us = self._storage.clock.now_us()
         if join.head_goes is HeadGoes.BELOW:
-            old_version = plan.as_noncurrent(join.head, request.author, stamp, now_us)
+            old_version = plan.as_noncurrent(join.head, request.author, clock_value, now_us)
             return await self._copy_below(old_version)
 
         # A later pass joins no histories: it adds a newer version of the same file.
         replaced = self._survey.target.current
         if replaced is not None and is_first_pass and request.has_versioning:
-            old_version = plan.as_noncurrent(replaced, request.author, stamp, now_us)
+            old_version = plan.as_noncurrent(replaced, request.author, clock_value, now_us)
             await self._storage.tables.active.rewrite_version(request.target_prefix, old_version)
         return await self._copy_on_top(join.head)
 
@@ -312,7 +322,7 @@ class _Copier:
             supersedes,
             request,
             now_ms=storage.clock.now_ms(),
-            attribute_stamp=storage.tables.next_timestamp(),
+            clock_value=storage.tables.next_timestamp(),
             leaves_history=self._leaves_history,
             is_replaced=self._survey.moving.has_content_above(origin.timestamp),
         )

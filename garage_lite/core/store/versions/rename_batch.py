@@ -148,7 +148,7 @@ class RenameBatches:
             supersedes,
             request,
             now_ms=self._storage.clock.now_ms(),
-            attribute_stamp=self._tables.next_timestamp(),
+            clock_value=self._tables.next_timestamp(),
             is_replaced=any(copy.has_data for copy in newer_copies),
         )
 

@@ -5,8 +5,8 @@ and the successor number of their timestamps, and are ordered by their ids:
 
     id = position (4 bytes, descending from FFFFFFFF) | 12 random bytes
 
-A compare-and-set of the first copy thus reserves the place of all others directly below it. No
-other write is ordered between them, and an old version is never current under the new name.
+A compare-and-set of the first copy thus reserves the timestamps of all others directly below it.
+No other write is ordered between them, and an old version is never current under the new name.
 
 The history of a deleted key must not hide or disturb the versions that the new name already has. It
 goes below all of them, at clock value 0 and successor 0, which no other write has.
@@ -72,7 +72,13 @@ class Obstacle(Enum):
     """Why a key cannot be renamed."""
 
     GONE = "gone"
-    """It has no version and no delete marker."""
+    """What the rename needs is not there. That has three causes:
+
+    - The key has no version and no delete marker.
+    - It is deleted, and `Options.extent` moves no delete marker.
+    - Its versions are to become old ones (`Options.is_old`), but the new name has no version and no
+      delete marker that could stay above them.
+    """
     TOO_LONG = "too_long"
     EXISTS = "exists"
     """An object has the new name."""
@@ -100,7 +106,7 @@ class StaleRead(CallerError):
     """A concurrent write has outdated what a rename has read. The rename handles this itself."""
 
 
-Extent = Literal["all", "undeleted", "current"]
+RenameExtent = Literal["all", "undeleted", "current"]
 """The versions that move: all, those above the first delete marker, or only the current one, which
 a delete marker then replaces."""
 
@@ -110,10 +116,10 @@ class Options(NamedTuple):
 
     headers: Headers = ()
     """Headers that are added to each copy that lacks them."""
-    extent: Extent = "all"
+    extent: RenameExtent = "all"
     renamed_by: RenameRecord | None = None
     is_old: bool = False
-    """Whether the copies become old versions of the new name (`rename_rules.ReturnPlace`)."""
+    """Whether the copies become old versions of the new name (`rename_rules.SafetyCopyReturn`)."""
 
     def headers_for(self, stored: Headers) -> Headers:
         """Return the headers of a copy whose origin has the headers `stored`."""
@@ -132,7 +138,8 @@ class RenameRequest:
     source: bytes
     target: bytes
     replace: bool = False
-    """Whether an object that has the new name is replaced. With versioning, its versions stay."""
+    """Whether an object that has the new name is replaced. With versioning, its versions stay.
+    Without, it is removed permanently."""
     authorize: Callable[[ObjectVersion, bool], None] | None = field(kw_only=True)
     """Receives each version and delete marker, and whether it is the newest, before anything
     changes. It raises if the requester may not move it. None is for the administrator."""
@@ -160,10 +167,10 @@ def visible(alive: Sequence[ObjectVersion]) -> ObjectVersion | None:
     return alive[0] if alive and not alive[0].is_tombstone else None
 
 
-def origin_of(version: ObjectVersion) -> VersionId | None:
+def renamed_from(version: ObjectVersion) -> VersionId | None:
     """Return the id of the version of which a rename made this copy."""
-    origin: VersionId | None = version.attributes.get(RENAMED_FROM)
-    return origin
+    origin_id: VersionId | None = version.attributes.get(RENAMED_FROM)
+    return origin_id
 
 
 def superseded_by(
@@ -182,7 +189,7 @@ def superseded_by(
 
 
 def first_id(token: bytes) -> VersionId:
-    """Return the id of the copy that a compare-and-set places."""
+    """Return the id of the copy that a compare-and-set stores."""
     return VersionId(_FIRST_POSITION + token)
 
 
@@ -200,7 +207,7 @@ def repeatable_token(prefix: bytes, above: VersionTimestamp, version: ObjectVers
     return blake3(object_row(prefix, above) + version.id).digest(length=TOKEN_BYTES)
 
 
-def is_same_place(one: VersionTimestamp, other: VersionTimestamp) -> bool:
+def differ_only_in_id(one: VersionTimestamp, other: VersionTimestamp) -> bool:
     """Return whether two timestamps differ only in their ids, as the copies of one rename do."""
     return (one.clock, one.successor) == (other.clock, other.successor)
 
@@ -211,23 +218,28 @@ def copy_of(
     supersedes: Supersedes,
     request: RenameRequest,
     now_ms: int,
-    attribute_stamp: int,
+    clock_value: int,
     *,
     leaves_history: bool = False,
     is_replaced: bool = False,
 ) -> ObjectVersion:
     """Return the row of a version under the new name. Its dates and its lock stay as they are.
 
-    New attributes record its origin and its old name. Their timestamp, `attribute_stamp`,
-    tells a mirror that the key changed. `leaves_history` says that older versions stay behind,
-    and `is_replaced` that this one moves below newer content. A restore needs both facts.
+    New attributes record its origin and its old name. They are set at `clock_value`, which tells a
+    mirror that the key changed. FORMER_NAMES has a digest of each old name, which is all that
+    releases up to 0.5.0 read. FORMER_PATHS has the names themselves, and these facts for a restore:
+
+    - `leaves_history`: older versions stay under the old name. Undo must therefore not take this
+      version for a newly added file.
+    - `is_replaced`: a newer version with data moves too, so this one arrives as an old version. The
+      readers of the new folder have never seen it as the current file (see files/readers.py).
     """
     record = request.options.renamed_by
     names = with_former_name(version.attributes, request.source, now_ms)
     entries = _carried_attributes(version.attributes)
-    entries[FORMER_NAMES] = Lww(attribute_stamp, names)
+    entries[FORMER_NAMES] = Lww(clock_value, names)
     meta = version.meta
-    if version.has_data:
+    if version.has_data:  # A restore puts only content back, so a delete marker needs no path.
         old_name = name_given_up(version.attributes, request.source, now_ms)
         old_path = FormerPath(
             request.source,
@@ -238,19 +250,28 @@ def copy_of(
             left_history=leaves_history,
             was_replaced=is_replaced,
         )
-        entries[FORMER_PATHS] = Lww(attribute_stamp, with_former_path(version.attributes, old_path))
+        entries[FORMER_PATHS] = Lww(clock_value, with_former_path(version.attributes, old_path))
         meta = meta._replace(headers=request.options.headers_for(meta.headers))
     if record is not None:
-        entries[RENAMED_BY] = Lww(attribute_stamp, list(record))
-    entries[RENAMED_FROM] = Lww(attribute_stamp, version.id)
+        entries[RENAMED_BY] = Lww(clock_value, list(record))
+    entries[RENAMED_FROM] = Lww(clock_value, version.id)
+
+    # The copy lists the blocks of all parts under its own id, so it has no part lists. It keeps
+    # `parts`, which is the suffix of its ETag.
+    kind = VersionKind.BLOCKS if version.kind is VersionKind.MULTIPART else version.kind
+    # A key has at most one null version, so a new one always supersedes the previous one. A copy
+    # that must remove nothing therefore gets an id, even if its origin is a null version.
+    is_null = supersedes is not Supersedes.NONE
     return ObjectVersion(
         stamp,
-        VersionKind.BLOCKS if version.kind is VersionKind.MULTIPART else version.kind,
+        kind,
         version.mtime_ms,
         version.size,
         version.etag,
         version.parts,
-        null=supersedes is not Supersedes.NONE,
+        null=is_null,
+        # Unlike a late write of release 0.1.0, a stored copy never gets another timestamp. A later
+        # compare-and-set can therefore rely on it without rewriting its row (core/table/cas.py).
         order_final=True,
         supersedes=supersedes,
         meta=meta,
@@ -266,15 +287,18 @@ def _carried_attributes(attributes: LwwMap[Any]) -> dict[str, Lww[Any]]:
     return {name: entry for name, entry in attributes.entries.items() if name not in _NOT_CARRIED}
 
 
-def as_noncurrent(version: ObjectVersion, author: str, stamp: int, now_us: int) -> ObjectVersion:
+def as_noncurrent(
+    version: ObjectVersion, author: str, clock_value: int, now_us: int
+) -> ObjectVersion:
     """Return a version that records that a rename by `author` makes it an old one now.
 
     The version above it keeps its earlier date. A lifecycle rule would otherwise count from that
     date, and might remove this version at once.
     """
-    attributes = version.attributes.set(NONCURRENT_SINCE, date_of(stamp, now_us) // 1000, stamp)
-    attributes = with_replacing_rename(attributes, ReplacingRename(now_us // 1000, author, stamp))
-    return version._replace(attributes=attributes)
+    since_ms = date_of(clock_value, now_us) // 1000
+    attributes = version.attributes.set(NONCURRENT_SINCE, since_ms, clock_value)
+    rename = ReplacingRename(now_us // 1000, author, clock_value)
+    return version._replace(attributes=with_replacing_rename(attributes, rename))
 
 
 def with_later_changes(copy: ObjectVersion, version: ObjectVersion) -> ObjectVersion:

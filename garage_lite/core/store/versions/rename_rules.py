@@ -1,8 +1,9 @@
 """Decides which versions a rename moves, and how they join the versions of the new name. Pure.
 
 A rename replaces a file only if its request says so, and `RenameRequest.keeps` does not object.
-With versioning, the replaced file stays as an old version. The history of a deleted file replaces
-nothing, because it goes below the versions that the new name has.
+With versioning, the replaced file stays as an old version. Without versioning, it is removed
+permanently. The history of a deleted file replaces nothing, because it goes below the versions that
+the new name has.
 
 The *head* is the newest version or delete marker that moves. The *origin* of a copy is the version
 under the old name from which it was made.
@@ -21,16 +22,16 @@ from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.store.timeline import marks_move_of
 from garage_lite.core.store.versions.rename_plan import (
     BOTTOM,
-    Extent,
     Obstacle,
+    RenameExtent,
     RenameRefused,
     RenameRequest,
-    is_same_place,
-    origin_of,
+    differ_only_in_id,
+    renamed_from,
 )
 
 
-def moves(version: ObjectVersion, extent: Extent, *, is_newest: bool) -> bool:
+def moves(version: ObjectVersion, extent: RenameExtent, *, is_newest: bool) -> bool:
     """Return whether a version or delete marker gets the new name, given that all newer ones do."""
     if extent == "all":
         return True
@@ -39,7 +40,7 @@ def moves(version: ObjectVersion, extent: Extent, *, is_newest: bool) -> bool:
     return version.has_data and is_newest
 
 
-class ReturnPlace:
+class SafetyCopyReturn:
     """Finds where a safety copy returns among the live versions of its document.
 
     That is just above the delete marker that it left. Without one, it is below the versions that
@@ -79,20 +80,20 @@ class TargetHistory:
         """The timestamp of the last row that was written together with `newest_copy`."""
         self.bottom = BOTTOM
         """A history that is put below this timestamp is below all rows."""
-        self.return_place = ReturnPlace(head, current)
+        self.safety_copy_return = SafetyCopyReturn(head, current)
 
-    def add_copy(self, origin: VersionId, copy: ObjectVersion) -> None:
+    def add_copy(self, origin_id: VersionId, copy: ObjectVersion) -> None:
         """Record that the next row is a live copy of a version that still has the old name."""
         if self.newest_copy is None:
             self.newest_copy = copy
-        self.copies.setdefault(origin, copy)
+        self.copies.setdefault(origin_id, copy)
 
     def add_row(self, version: ObjectVersion, *, is_live: bool) -> None:
         """Take the next row. A row that is not live still occupies its timestamp."""
-        if self.newest_copy and is_same_place(self.newest_copy.timestamp, version.timestamp):
+        if self.newest_copy and differ_only_in_id(self.newest_copy.timestamp, version.timestamp):
             self.end_of_copies = version.timestamp
         if is_live:
-            self.return_place.add(version)
+            self.safety_copy_return.add(version)
         self.bottom = min(self.bottom, version.timestamp)
 
 
@@ -134,7 +135,7 @@ def decide_join(
 
     # Any earlier copy of the head is no longer current, so the head is copied again.
     head = moving[0]
-    copies = {origin: copy for origin, copy in target.copies.items() if origin != head.id}
+    copies = {origin_id: copy for origin_id, copy in target.copies.items() if origin_id != head.id}
     if previous_head_copy is not None:
         # A late write to the old name may go above this rename's own copy, but no other write.
         if previous_head_copy.timestamp != target.current.timestamp:
@@ -145,7 +146,7 @@ def decide_join(
     if has_older_node and _old_versions_expire(request):
         raise RenameRefused(Obstacle.OLDER_NODE)
     if request.options.is_old:
-        return Join(head, HeadGoes.BELOW, copies, target.return_place.below)
+        return Join(head, HeadGoes.BELOW, copies, target.safety_copy_return.below)
     if not head.has_data:  # On top, its delete marker would hide the file that has the new name.
         return Join(head, HeadGoes.BELOW, copies, target.bottom)
     return Join(head, HeadGoes.ON_TOP, copies)
@@ -163,7 +164,7 @@ def _resumed_join(
     if copy is None:
         return None
     # The old name may have newer versions by now. They follow in the next pass.
-    copied_head = next(version for version in moving if version.id == origin_of(copy))
+    copied_head = next(version for version in moving if version.id == renamed_from(copy))
     is_deleted_file = not copied_head.has_data and not moving[0].has_data
     must_be_current = not is_deleted_file and not request.options.is_old
     if must_be_current and copy.timestamp != target.current.timestamp:

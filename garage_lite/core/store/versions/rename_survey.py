@@ -93,7 +93,7 @@ async def survey_keys(
     if source.current is None:
         raise RenameRefused(Obstacle.GONE)
     moving = await _checked_versions(storage, request, source)
-    if not moving.newest:
+    if not moving.newest:  # The file is deleted, and the extent moves no delete marker.
         raise RenameRefused(Obstacle.GONE)
 
     if target.current is None:
@@ -171,10 +171,14 @@ async def _read_target(
     target = TargetHistory(moving[0], current)
     async with aclosing(scan_history(storage, prefix)) as history:
         async for version, is_live in history:
-            origin = plan.origin_of(version)
+            origin_id = plan.renamed_from(version)
             # The origin will be removed, so its copy counts only if it can no longer be aborted.
-            if is_live and origin in moving_ids and await is_still_live(storage, prefix, version):
-                target.add_copy(origin, version)
+            if (
+                is_live
+                and origin_id in moving_ids
+                and await is_still_live(storage, prefix, version)
+            ):
+                target.add_copy(origin_id, version)
             target.add_row(version, is_live=is_live)
     return target
 

@@ -40,7 +40,7 @@ def join_of(moving, rows, *, previous=None, has_older_node=False, **fields):
     """Decide for these versions of the old name and rows of the new one, both newest first."""
     target = TargetHistory(moving[0], rows[0])
     for row in rows:
-        if origin := plan.origin_of(row):
+        if origin := plan.renamed_from(row):
             target.add_copy(origin, row)
         target.add_row(row, is_live=not row.removed)
     request = request_with(**fields)
@@ -193,7 +193,7 @@ def test_what_the_copy_of_the_head_removes(versioning, head, rows, expected):
 
 def renamed(version, **options):
     request = request_with(options=Options(**options))
-    return plan.copy_of(version, BOTTOM, Supersedes.NONE, request, now_ms=7, attribute_stamp=7000)
+    return plan.copy_of(version, BOTTOM, Supersedes.NONE, request, now_ms=7, clock_value=7000)
 
 
 @pytest.mark.parametrize("may_be_safety_copy", [False, True])
