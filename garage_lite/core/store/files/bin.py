@@ -69,18 +69,30 @@ class BinView:
 
 @dataclass(frozen=True)
 class BinSelection:
-    """The deleted files that a restore is to bring back."""
+    """The deleted files that a restore is to bring back: some rows, or the bin of a folder."""
 
-    rows: tuple[tuple[bytes, Deletion], ...]
-    """The path and deletion of each selected row. With `folder`, those that are left out."""
+    selected: tuple[tuple[bytes, Deletion], ...] = ()
+    """The path and deletion of each row that is restored. It is empty if `folder` is set."""
     folder: bytes | None = None
     """If set, all rows of this folder's bin are selected, as `search` and `within` filter them."""
     search: str = ""
     within: Deletion | None = None
+    excluded: tuple[tuple[bytes, Deletion], ...] = ()
+    """The path and deletion of each row of `folder` that is not restored."""
+
+    def __post_init__(self) -> None:
+        if self.folder is None:
+            assert not self.excluded
+        else:
+            assert not self.selected
 
     @cached_property
-    def _rows(self) -> RowSet:
-        return RowSet(self.rows)
+    def _selected(self) -> RowSet:
+        return RowSet(self.selected)
+
+    @cached_property
+    def _excluded(self) -> RowSet:
+        return RowSet(self.excluded)
 
     @cached_property
     def _view(self) -> BinView:
@@ -89,19 +101,20 @@ class BinSelection:
     @cached_property
     def prefixes(self) -> list[bytes]:
         """Sorted, disjoint prefixes below which all selected files are."""
-        return self._rows.prefixes() if self.folder is None else [self.folder]
+        return self._selected.prefixes() if self.folder is None else [self.folder]
 
     def includes(self, key: bytes, deletion: Deletion) -> bool:
         """Return whether a deleted file is selected. It must be below one of the `prefixes`."""
         if self.folder is None:
-            return self._rows.covers(key, deletion)
+            return self._selected.covers(key, deletion)
         if not self._view.shows(key, deletion):
             return False
-        is_left_out = self._rows.covers(key, deletion)
-        return not is_left_out
+        return not self._excluded.covers(key, deletion)
 
     def pack(self) -> list[Any]:
-        rows = [[path.decode(), deletion.text] for path, deletion in self.rows]
+        """Return the stored form. Its first field has `excluded` with a folder, else `selected`."""
+        listed = self.selected if self.folder is None else self.excluded
+        rows = [[path.decode(), deletion.text] for path, deletion in listed]
         folder = None if self.folder is None else self.folder.decode()
         within = None if self.within is None else self.within.text
         return [rows, folder, self.search, within]
@@ -109,8 +122,10 @@ class BinSelection:
     @classmethod
     def unpack(cls, data: Sequence[Any]) -> BinSelection:
         rows, folder, search, within = data
+        listed = tuple((path.encode(), Deletion.parse(text)) for path, text in rows)
         return cls(
-            rows=tuple((path.encode(), Deletion.parse(text)) for path, text in rows),
+            selected=listed if folder is None else (),
+            excluded=() if folder is None else listed,
             folder=None if folder is None else folder.encode(),
             search=search,
             within=Deletion.parse(within) if within else None,

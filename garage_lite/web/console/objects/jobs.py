@@ -123,14 +123,16 @@ def _bin_selection(ctx: RequestContext, fields: dict[str, Any]) -> BinSelection:
         if not isinstance(deletions, list) or len(deletions) != len(keys):
             raise _invalid(ctx, "deletions")
         rows = tuple(zip(keys, map(Deletion.parse, deletions), strict=True))
-        return BinSelection(rows, folder, search, within)
-    if not isinstance(period, list) or [*map(type, period)] != [int, int]:
-        raise _invalid(ctx, "period")
-    if not 0 <= period[0] <= period[1] <= _TIME_MS_MAX:
-        raise _invalid(ctx, "period")
-    causes = list(Cause) if folder is not None else [Cause.JOB, Cause.OTHER]
-    rows = tuple((key, Deletion(cause, *period)) for key in keys for cause in causes)
-    return BinSelection(rows, folder, search, within)
+    else:
+        if not isinstance(period, list) or [*map(type, period)] != [int, int]:
+            raise _invalid(ctx, "period")
+        if not 0 <= period[0] <= period[1] <= _TIME_MS_MAX:
+            raise _invalid(ctx, "period")
+        causes = list(Cause) if folder is not None else [Cause.JOB, Cause.OTHER]
+        rows = tuple((key, Deletion(cause, *period)) for key in keys for cause in causes)
+    if folder is None:
+        return BinSelection(selected=rows, search=search, within=within)
+    return BinSelection(folder=folder, search=search, within=within, excluded=rows)
 
 
 async def _transferred(

@@ -105,7 +105,7 @@ async def test_a_search_finds_folders_and_files_and_all_but_some_are_restored(w)
     await delete(w, "a/E\u0301te\u0301/1 a/E\u0301te\u0301/2 a/ete.txt a/x b/été b/y")
     found = await rows(w, search="ÉTÉ")
     assert summary(found) == [("b/été", 1), ("a/ete.txt", 1), ("a/E\u0301te\u0301/", 2)]
-    back = await restore(w, BinSelection(named(found[1]), b"", "ÉTÉ"))
+    back = await restore(w, BinSelection(folder=b"", search="ÉTÉ", excluded=named(found[1])))
     assert back == "a/E\u0301te\u0301/1 a/E\u0301te\u0301/2 b/été"
 
 

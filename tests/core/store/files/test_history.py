@@ -95,7 +95,7 @@ LATE = Deletion.parse("job-2-2")
     [
         (BinSelection(((b"f/", EARLY),)), [b"f/a", b"f/b"]),
         (BinSelection((), folder=b"f/"), [b"f/a", b"f/b", b"f/f"]),
-        (BinSelection(((b"f/a", EARLY),), folder=b"f/"), [b"f/b", b"f/f"]),
+        (BinSelection(excluded=((b"f/a", EARLY),), folder=b"f/"), [b"f/b", b"f/f"]),
         (BinSelection((), folder=b"f/", search="f"), [b"f/f"]),
         (BinSelection((), folder=b"f/", within=LATE), [b"f/f"]),
     ],
