@@ -31,7 +31,7 @@ from garage_lite.core.store.files.index_messages import (
     position_after,
     unpack_query,
 )
-from garage_lite.core.store.files.search import ENTRIES_MAX, Ranked, SortKey
+from garage_lite.core.store.files.search import ENTRIES_MAX, Ranked, SortKey, fields_of
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import Cause, Deletion
 from garage_lite.core.table import file_index as index
@@ -169,7 +169,7 @@ class _FirstCandidates:
 
         The caller must `add` the others.
         """
-        after_rank, _ = self._after
+        after_rank = fields_of(self._after).rank
         following = sorted([rank for rank in ranks if rank > after_rank])
         if len(following) >= self.limit:
             self.rank_max = min(self.rank_max, following[self.limit - 1])
@@ -194,7 +194,7 @@ class _EntrySearch:
         self._reader = reader
         self._view = view
         self._prefixes = query.prefixes
-        self._after_rank, _ = view.after
+        self._after_rank = fields_of(view.after).rank
         self._first = _FirstCandidates(view.after, limit=max(1, min(view.limit, ENTRIES_MAX)))
         self._has_hidden = False
         position = query.position

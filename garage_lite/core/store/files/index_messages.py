@@ -23,7 +23,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.objects import Thumbnail
 from garage_lite.core.model.ordering import SORTS, Order, Search
 from garage_lite.core.store.files.bin import BinView, PartialBin, RankedRow
-from garage_lite.core.store.files.search import Ranked, View
+from garage_lite.core.store.files.search import Ranked, View, fields_of
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import Deletion, Row
@@ -44,7 +44,7 @@ class EntriesQuery(NamedTuple):
 
     def pack(self) -> list[Any]:
         view = self.view
-        after_rank, after_key = view.after
+        after = fields_of(view.after)
         return [
             _Kind.ENTRIES,
             self.prefixes,
@@ -53,8 +53,8 @@ class EntriesQuery(NamedTuple):
             view.order.sort,
             view.order.descending,
             view.search.query,
-            after_rank,
-            after_key,
+            after.rank,
+            after.key,
             view.limit,
             view.hides_system,
         ]

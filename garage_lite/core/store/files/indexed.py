@@ -141,7 +141,10 @@ async def indexed_usage(
     responses = await _ask(listing, bucket, UsageQuery(prefixes), build=build)
     if responses is None:
         return None
-    return IndexedUsage(unpack_usage(max(responses.each)), is_exact=_has_agreement(responses))
+    usages = map(unpack_usage, responses.each)
+    # The other fields break a tie, so that the result does not depend on who answered first.
+    largest = max(usages, key=lambda usage: (usage.objects, usage))
+    return IndexedUsage(largest, is_exact=_has_agreement(responses))
 
 
 async def _ask(listing: Listing, bucket: BucketId, query: Query, *, build: bool) -> Answers | None:

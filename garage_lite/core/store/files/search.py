@@ -32,8 +32,20 @@ READ_US_MAX: Final = 500_000
 _YIELD_ENTRIES: Final = 200
 
 SortKey = tuple[bytes, bytes]
-"""The rank of an entry, and its key, which orders entries of equal rank."""
+"""The rank of an entry, and its key, which orders entries of equal rank.
+
+One is built for every listed entry, so it is a plain tuple, which is several times faster to build
+than a named one. Only `fields_of` takes it apart."""
 BEFORE_ALL: Final[SortKey] = (b"", b"")
+
+
+class SortKeyFields(NamedTuple):
+    rank: bytes
+    key: bytes
+
+
+def fields_of(sort_key: SortKey) -> SortKeyFields:
+    return SortKeyFields(*sort_key)
 
 
 class Ranked(NamedTuple):
