@@ -24,6 +24,18 @@ the link instead, and deletes it if it created it. A move therefore needs `Featu
 A restore must know since when a link has shown its folder. Releases up to 0.5.0 don't record that.
 
     "link-dates:NODE"       {id: when the link to a folder was created or last moved}
+
+`ShareLinks.clean_up` removes these entries, without anybody's choice:
+
+- A node's own links that have expired by its clock, are revoked, or whose bucket or account is
+  deleted. The node refuses them already, and an ended link is not meant to work again.
+- Revocations, moves and dates, but only those of links that no setting stores any longer. No link
+  therefore becomes valid again or gets its old key back. While there is room, revocations and moves
+  stay until a day after the link's expiry, for a node whose settings or clock are behind.
+- The settings of a node that has left the cluster, each only as a whole: when all its links have
+  been expired for a day, and its other entries may go too.
+
+It never changes the settings of another member, because that could undo a concurrent revocation.
 """
 
 from __future__ import annotations
@@ -32,7 +44,7 @@ import hashlib
 import hmac
 import unicodedata
 from base64 import b32encode
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -169,13 +181,14 @@ def may_share(creator: Identity, bucket: Bucket, link: ShareLink) -> bool:
 
 def valid_links(catalog: CatalogCache, now_ms: int) -> list[ShareLink]:
     """Return the valid links, the first to expire first."""
-    return _valid(catalog, _rows(catalog), now_ms)
+    return _valid(catalog, _stored_links(catalog), now_ms)
 
 
 def bucket_links(catalog: CatalogCache, bucket: BucketId, now_ms: int) -> list[ShareLink]:
     """Return the valid links of one bucket, the first to expire first."""
     wanted = bucket.hex()
-    return _valid(catalog, [row for row in _rows(catalog) if row[1] == wanted], now_ms)
+    links = _stored_links_with(catalog, "bucket", lambda stored: stored == wanted)
+    return _valid(catalog, links, now_ms)
 
 
 def folder_links_since(
@@ -193,15 +206,15 @@ def folder_links_since(
 
 def find_link(catalog: CatalogCache, token: str, now_ms: int) -> ShareLink | None:
     """Return the valid link with this token, which must be ASCII, unless it is suspended."""
-    rows = [row for row in _rows(catalog) if hmac.compare_digest(row[0], token)]
+    links = _stored_links_with(catalog, "token", lambda stored: hmac.compare_digest(stored, token))
     return next(
-        (each for each in _valid(catalog, rows, now_ms) if not is_suspended(catalog, each)), None
+        (each for each in _valid(catalog, links, now_ms) if not is_suspended(catalog, each)), None
     )
 
 
 def stored_ids(catalog: CatalogCache) -> set[str]:
     """Return the ids of all links that some node still stores, valid or not."""
-    return {link.id for link in _decoded(_rows(catalog))}
+    return {link.id for link in _stored_links(catalog)}
 
 
 _Links = list[ShareLink]
@@ -216,30 +229,70 @@ class _Entries(NamedTuple):
     """The expiry of each revoked link, by its id."""
 
 
+class _Move(NamedTuple):
+    """A link's entry in "link-moves:NODE"."""
+
+    number: int
+    """How often the link has moved, including this time."""
+    key: str
+    expires_ms: int
+
+
+def _decoded_move(fields: list[Any]) -> _Move:
+    return _Move(*fields[: len(_Move._fields)])
+
+
+def _decoded_links(rows: Iterable[Any]) -> _Links:
+    """Decode the rows of links. A basic row gets the defaults for the fields that it lacks."""
+    return [ShareLink(*row) for row in rows]
+
+
+def _links_in(document: Any) -> _Links:
+    return _decoded_links(document["links"])
+
+
+def _revocations_in(document: Any) -> _Revoked:
+    """Decode the revocations of a setting: the expiry of each revoked link, by its id."""
+    return dict(document["revoked"])
+
+
 def _documents(catalog: CatalogCache) -> dict[str, Any]:
     found = catalog.settings(_BASIC) | catalog.settings(_EXTENDED)
     return {name: document for name, document in found.items() if not name.endswith(_MOVED)}
 
 
-def _rows(catalog: CatalogCache) -> list[Any]:
-    return [row for document in _documents(catalog).values() for row in document["links"]]
+def _stored_links(catalog: CatalogCache) -> _Links:
+    """Return the links of all nodes, valid or not, with their first keys."""
+    return [link for document in _documents(catalog).values() for link in _links_in(document)]
 
 
-def _decoded(rows: list[Any]) -> _Links:
-    return [ShareLink(*row) for row in rows]
+def _stored_links_with(catalog: CatalogCache, field: str, matches: Callable[[str], bool]) -> _Links:
+    """Return the stored links in which the field of `ShareLink` with this name matches.
+
+    Only these are decoded, because every request through a link searches all rows.
+    """
+    column = ShareLink._fields.index(field)
+    rows = (row for document in _documents(catalog).values() for row in document["links"])
+    return _decoded_links(row for row in rows if matches(row[column]))
 
 
-def _valid(catalog: CatalogCache, rows: list[Any], now_ms: int) -> _Links:
-    revoked = {name for document in _documents(catalog).values() for name, _ in document["revoked"]}
-    found = (link for link in _decoded(rows) if _is_valid(catalog, link, revoked, now_ms))
+def _valid(catalog: CatalogCache, links: _Links, now_ms: int) -> _Links:
+    """Return those of the links that are valid, with their present keys."""
+    documents = _documents(catalog).values()
+    revoked = {link_id for document in documents for link_id in _revocations_in(document)}
+    found = (link for link in links if _is_valid(catalog, link, revoked, now_ms))
     if moves := list(catalog.settings(_MOVES).values()):
-        found = (link._replace(key=_latest_move(moves, link)[1]) for link in found)
+        found = (link._replace(key=_latest_move(moves, link).key) for link in found)
     return sorted(found, key=lambda link: link.expires_ms)
 
 
-def _latest_move(documents: list[Any], link: ShareLink) -> tuple[int, str]:
-    name = link.id
-    return max([(0, link.key), *((*each[name][:2],) for each in documents if name in each)])
+def _latest_move(documents: list[Any], link: ShareLink) -> _Move:
+    """Return the move that gives a link its present key. It has the number 0 if there was none."""
+    link_id = link.id
+    moves = [_Move(0, link.key, link.expires_ms)]
+    moves += [_decoded_move(each[link_id]) for each in documents if link_id in each]
+    # Two nodes may have recorded the same number. The key then decides, equally on every node.
+    return max(moves, key=lambda move: (move.number, move.key))
 
 
 class ShareLinks:
@@ -285,7 +338,7 @@ class ShareLinks:
         ended = {link.token for link in links}
         async with self._lock:
             for name, document in _documents(self._catalog).items():
-                if found := [link for link in _decoded(document["links"]) if link.token in ended]:
+                if found := [link for link in _links_in(document) if link.token in ended]:
                     await self._change(self._revoking_setting(name), now_ms, ended=found)
 
     def can_move(self, keys: Mapping[ShareLink, str], now_ms: int) -> bool:
@@ -299,7 +352,7 @@ class ShareLinks:
             await self._note_dates(keys, now_ms)
             name = _MOVES + self._node
             moves = self._with_moves(self._settings.get(name), keys, now_ms)
-            refused = {link_id: expires_ms for link_id, (_, _, expires_ms) in moves.items()}
+            refused = {link_id: _decoded_move(each).expires_ms for link_id, each in moves.items()}
             await self._settings.set(self._basic + _MOVED, _document(_BASIC, [], refused))
             await self._settings.change(name, lambda old: self._with_moves(old, keys, now_ms))
 
@@ -311,20 +364,23 @@ class ShareLinks:
             old = {
                 id_: at for id_, at in (self._settings.get(name) or {}).items() if id_ in existing
             }
-            by_date = sorted((old | new).items(), key=lambda each: each[1])
-            await self._settings.set(name, dict(by_date[-2 * SHARE_LINKS_MAX :]))
+            dates = old | new
+            latest = sorted(dates, key=lambda id_: dates[id_])[-2 * SHARE_LINKS_MAX :]
+            await self._settings.set(name, {id_: dates[id_] for id_ in latest})
 
     def _with_moves(self, document: Any, keys: Mapping[ShareLink, str], now_ms: int) -> Any:
         """Return a node's moves with these new ones, and without those that no link needs."""
         existing, known = stored_ids(self._catalog), list(self._catalog.settings(_MOVES).values())
         has_room = len(encode(0, [document])) <= _MOVES_BYTES_MAX // 2
         moves = {
-            name: move
-            for name, move in (document or {}).items()
-            if name in existing or (has_room and now_ms < move[2] + _SKEW_MS)
+            link_id: fields
+            for link_id, fields in (document or {}).items()
+            if link_id in existing
+            or (has_room and now_ms < _decoded_move(fields).expires_ms + _SKEW_MS)
         }
         for link, key in keys.items():
-            moves[link.id] = [_latest_move(known, link)[0] + 1, key, link.expires_ms]
+            number = _latest_move(known, link).number + 1
+            moves[link.id] = list(_Move(number, key, link.expires_ms))
         return moves or None
 
     def _revoking_setting(self, name: str) -> str:
@@ -366,7 +422,7 @@ class ShareLinks:
             if _document(name, needed.links, needed.revoked) != document:
                 await self._change(name, now_ms)
             return
-        links = _decoded(document["links"])
+        links = _links_in(document)
         have_all_expired = all(link.expires_ms + _SKEW_MS < now_ms for link in links)
         if have_all_expired and not needed.revoked:
             await self._settings.set(name, None)
@@ -408,11 +464,12 @@ class ShareLinks:
         has_room = len(document["revoked"]) <= _REVOKED_MAX
         revoked = {
             name: until
-            for name, until in document["revoked"]
+            for name, until in _revocations_in(document).items()
             if name in existing or (has_room and now_ms < until + _SKEW_MS)
         }
-        valid = {link.token for link in _valid(self._catalog, document["links"], now_ms)}
-        links = [link for link in _decoded(document["links"]) if link.token in valid]
+        stored = _links_in(document)
+        valid = {link.token for link in _valid(self._catalog, stored, now_ms)}
+        links = [link for link in stored if link.token in valid]
         return _Entries(links, revoked)
 
 
