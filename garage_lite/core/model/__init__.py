@@ -21,6 +21,7 @@ This package does no I/O and must not know HTTP, XML or where rows are replicate
     quotas         what counts against a bucket's quotas
     access_keys    S3 access keys
     accounts       the accounts of people
+    moving_grants  an account's list of the grants that a node is moving
     admin_tokens   Admin API tokens
     settings       cluster-wide settings
     k2v            K2V items, causality tokens and seen markers

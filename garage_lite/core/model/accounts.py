@@ -167,7 +167,11 @@ class Account:
 
     def given_ms(self, grant: AccountGrant) -> int:
         """Return when a grant was given, changed or moved to its folder."""
-        return self._register(f"{grant.bucket.hex()}/{grant.folder}").timestamp_us // 1000
+        return self.level_timestamp(grant.bucket, grant.folder) // 1000
+
+    def level_timestamp(self, bucket: BucketId, folder: str) -> int:
+        """Return a timestamp that grows whenever `level` is set for this bucket or folder."""
+        return self._register(f"{bucket.hex()}/{folder}").timestamp_us
 
     def _stored(self, place: str) -> Level | None:
         value = self._register(place).value

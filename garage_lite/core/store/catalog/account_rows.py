@@ -10,6 +10,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import ACCOUNT_BUCKETS_MAX, ACCOUNT_BYTES_MAX
 from garage_lite.core.model.accounts import CREATOR, Account, Level, row_name
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.moving_grants import without_orphaned_moves
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.catalog.bucket_rows import bucket_or_none, bucket_update
 from garage_lite.core.table.schema import Update, View
@@ -42,6 +43,8 @@ def created_buckets(view: View, account: Account) -> list[BucketId]:
 
 def with_grant(account: Account, bucket: BucketId, folder: str, level: Level, us: int) -> Account:
     """Raises InvalidArgument if the row would be too large. Other changes always have room."""
+    # If an earlier grant for this name was revoked while it moved, this one must not move too.
+    account = without_orphaned_moves(account, us)
     account = account.with_level(bucket, folder, level, us)
     if len(account.encode()) > ACCOUNT_BYTES_MAX:
         raise InvalidArgument(

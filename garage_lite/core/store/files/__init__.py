@@ -41,6 +41,5 @@ Moving folders:
     effects          who gains or loses access by a move or copy
     following        grants and links that follow a move
     following_rules  what becomes of a grant or link when its files move
-    moving_grants    an account's list of the grants that a node is moving
     continuing       tells the second run of a stopped rename from a merge
 """

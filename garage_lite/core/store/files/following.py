@@ -6,7 +6,7 @@ rename, that user must have answered the question about it. In a move to another
 nothing can follow, the move itself is the choice. A grant ends only once its files have all left.
 
     plan     decide for each grant and link whether it follows, ends or stays
-    begin    let each following grant hold under both names (moving_grants.py)
+    begin    let each following grant hold under both names (core/model/moving_grants.py)
              ... the files move ...
     finish   give the grants and links their final names, by where the files are now
 
@@ -15,7 +15,8 @@ link keeps its identity throughout, so no revocation is undone. A link shows one
 changes its name at the end, and meanwhile shows the files that have not moved yet.
 
 A grant or folder link never follows into a folder that has files, unless someone who could have
-given that access agrees.
+given that access agrees. Nor does one follow or end that may have been given for a later folder
+with the old name (`belongs_to_move`).
 
 A member's move gives nobody more at the new name than that member has there at the time of each
 step. A grant that must be lowered for this gets the new name only at the end, like a link.
@@ -25,8 +26,9 @@ A *rename* is a move within one bucket. following_rules.py has the decisions tha
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -35,6 +37,12 @@ from garage_lite.core.errors import NoSuchAccount, NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.model.access.identity import delegable
 from garage_lite.core.model.accounts import Account
+from garage_lite.core.model.moving_grants import (
+    GrantMove,
+    moves_of,
+    with_moves,
+    without_orphaned_moves,
+)
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.accounts import Accounts
 from garage_lite.core.store.catalog.cache import CatalogCache
@@ -47,17 +55,13 @@ from garage_lite.core.store.files.following_rules import (
     Limits,
     Plan,
     Progress,
+    Seen,
+    belongs_to_move,
     final_fate,
     member_limits,
     outcome_of,
     unstorable_grants,
     widens_access,
-)
-from garage_lite.core.store.files.moving_grants import (
-    GrantMove,
-    moves_of,
-    with_moves,
-    without_orphaned_moves,
 )
 from garage_lite.core.store.files.selection import Selection, overlap
 from garage_lite.core.store.listing.service import Listing
@@ -100,9 +104,16 @@ class Following:
     """The grants and links of one move."""
 
     def __init__(
-        self, sharing: Sharing, source: BucketId, target: BucketId, chosen: Selection, member: str
+        self,
+        sharing: Sharing,
+        source: BucketId,
+        target: BucketId,
+        chosen: Selection,
+        member: str | None,
+        seen: Seen | None = None,
     ) -> None:
-        """`member` is the id of the moving account, or empty if an administrator moves."""
+        """`member` is the id of the moving account, or None if an administrator moves. `seen` is
+        the last result of `as_seen`, which the job's record keeps."""
         self._sharing = sharing
         self._catalog = sharing.catalog
         self._node = sharing.node.hex()[:16]
@@ -111,7 +122,7 @@ class Following:
         self._is_rename = source == target
         self._chosen = chosen
         self._member = member
-        self._is_by_administrator = not member
+        self._seen = seen
 
     def followers(self) -> list[Follower]:
         """Return the grants and links at and below the selected files and folders."""
@@ -131,6 +142,24 @@ class Following:
         for link in bucket_links(self._catalog, self._source, self._sharing.clock.now_ms()):
             add_if_selected(link, link.key)
         return followers
+
+    def as_seen(self, followers: Iterable[Follower]) -> Seen:
+        """Return the record that these followers, as they were read, belong to the move."""
+        return {follower.name: self._timestamp(follower) for follower in followers}
+
+    def belongs(self, follower: Follower, fates: Mapping[str, str]) -> bool:
+        """Return whether a follower is known to be meant for the moved files."""
+        is_moving = False
+        if isinstance(follower.holder, Account):
+            move = GrantMove(self._source, follower.old, follower.new)
+            is_moving = move in moves_of(follower.holder, self._node)
+        timestamp = self._timestamp(follower)
+        return belongs_to_move(follower.name, timestamp, fates, self._seen, is_moving=is_moving)
+
+    def _timestamp(self, follower: Follower) -> int:
+        if isinstance(follower.holder, Account):
+            return follower.holder.level_timestamp(self._source, follower.old)
+        return 0
 
     # --- before the files move
 
@@ -203,7 +232,7 @@ class Following:
 
         A member may do so only for a link that this member has created.
         """
-        if self._is_by_administrator:
+        if self._member is None:
             return True
         return isinstance(follower.holder, ShareLink) and follower.holder.account == self._member
 
@@ -222,15 +251,16 @@ class Following:
 
     def _limits(self, followers: list[Follower]) -> Limits:
         """Return which followers exceed the rights that the moving user has at this moment."""
-        if self._is_by_administrator:
+        member = self._member
+        if member is None:
             return Limits(lowered={}, blocked=set())
-        actions = ((follower, self._delegable_at(follower.new)) for follower in followers)
+        actions = ((follower, self._delegable_at(member, follower.new)) for follower in followers)
         may_extend = self._sharing.features.may_store(Feature.EXTENDED_GRANTS)
         return member_limits(actions, self._source, may_extend=may_extend)
 
-    def _delegable_at(self, name: str) -> set[str]:
+    def _delegable_at(self, member_id: str, name: str) -> set[str]:
         """Return the actions that the moving member can pass on for a name in the target bucket."""
-        member = self._catalog.account(self._member)
+        member = self._catalog.account(member_id)
         if member is None or not member.is_active:
             return set()
         try:
@@ -245,7 +275,7 @@ class Following:
 
         A member's job repeats this for each page of files, because the member's rights can change.
         """
-        grants = [each for each in self.followers() if each.is_grant]
+        grants = [each for each in self.followers() if each.is_grant and self.belongs(each, fates)]
         following = [grant for grant in grants if fates.get(grant.name) == Fate.FOLLOWS]
         limits = self._limits(following)
         unlimited = [grant for grant in following if not limits.affect(grant)]
@@ -278,7 +308,7 @@ class Following:
         final_fates = self._final_fates(followers, fates, limits)
         outcomes = await self._outcomes(final_fates, is_complete=is_complete)
         await self._apply_to_links(outcomes)
-        await self._apply_to_grants(outcomes, limits)
+        await self._apply_to_grants(outcomes, fates, limits)
 
         report: dict[Follower, str] = dict(outcomes)
         for grant in limits.lowered:
@@ -290,19 +320,20 @@ class Following:
         self, followers: list[Follower], planned: Mapping[str, str], limits: Limits
     ) -> dict[Follower, Fate]:
         """Return the fates of the present followers, some of which may be newer than the plan."""
-        following = [each for each in followers if planned.get(each.name) == Fate.FOLLOWS]
-        unplanned = [each for each in followers if each.name not in planned]
+        belonging = [each for each in followers if self.belongs(each, planned)]
+        following = [each for each in belonging if planned.get(each.name) == Fate.FOLLOWS]
+        unplanned = [each for each in belonging if each.name not in planned]
         # The newer ones get only the room that the planned ones leave.
         unsupported = self._unsupported(following + unplanned)
-        return {
-            follower: final_fate(
+        fates = dict.fromkeys(followers, Fate.STAYS)
+        for follower in belonging:
+            fates[follower] = final_fate(
                 follower,
                 planned,
                 is_supported=self._is_rename and follower not in unsupported,
                 is_blocked=follower in limits.blocked,
             )
-            for follower in followers
-        }
+        return fates
 
     async def _outcomes(
         self, fates: Mapping[Follower, Fate], *, is_complete: bool
@@ -341,10 +372,14 @@ class Following:
         if moved:
             await self._sharing.links.move(moved, now_ms)
 
-    async def _apply_to_grants(self, outcomes: Mapping[Follower, Fate], limits: Limits) -> None:
+    async def _apply_to_grants(
+        self, outcomes: Mapping[Follower, Fate], fates: Mapping[str, str], limits: Limits
+    ) -> None:
         """Store the outcomes of the grants and undo `begin`, in one write for each account."""
 
         def with_outcomes(grants: list[Follower], account: Account, stamp: int) -> Account:
+            # This step may have hung since it read the grants, so each is checked as it is now.
+            grants = [e for e in grants if self.belongs(replace(e, holder=account), fates)]
             account = with_moves(account, self._node, self._other_moves(account), stamp)
             for grant in grants:
                 if outcomes[grant] is Fate.ENDS:

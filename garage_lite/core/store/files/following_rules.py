@@ -7,7 +7,7 @@ files have got.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Container, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, NamedTuple
@@ -17,6 +17,7 @@ from garage_lite.core.limits import ACCOUNT_BYTES_MAX
 from garage_lite.core.model.access.actions import LISTINGS, ON_OBJECTS
 from garage_lite.core.model.access.identity import LEVEL_ACTIONS
 from garage_lite.core.model.accounts import Account, AccountGrant, Level
+from garage_lite.core.store.files.selection import paths_to
 from garage_lite.core.store.share_links import LINK_ACTIONS, LinkKind, ShareLink
 
 
@@ -64,6 +65,10 @@ class Follower:
     def name(self) -> str:
         """Its name in a stored plan."""
         return f"{self.holder.id}/{self.old}"
+
+    def covers(self, key: bytes) -> bool:
+        """Return whether a key is this follower's file, or is in its folder."""
+        return self.old.encode() in paths_to(key)
 
     @property
     def is_grant(self) -> bool:
@@ -175,6 +180,29 @@ def unstorable_grants(
 
 # --- at every step
 
+Seen = dict[str, int]
+"""The followers that a job has seen together with their files, by name. For a grant, the value is
+the timestamp that its level had then. A link is never changed, so its value is always 0."""
+
+
+def belongs_to_move(
+    name: str, timestamp: int, planned: Container[str], seen: Seen | None, *, is_moving: bool
+) -> bool:
+    """Return whether a follower was given for the moved files, and not for a later folder.
+
+    Once the files have left, anyone can make and share a new folder with the old name, while the
+    job hangs or its node is down. So a follower counts only if the job has `seen` it: in its plan,
+    or just before it moved one of that follower's confirmed files.
+
+    A grant with another timestamp may have been revoked and given again, unless it still
+    `is_moving`, which giving it again would have ended.
+    """
+    if is_moving:
+        return True
+    if seen is None:  # An older version has planned this job.
+        return name in planned
+    return seen.get(name) == timestamp
+
 
 class Limits(NamedTuple):
     """The followers that would give more at the new name than the moving member has there."""
@@ -211,10 +239,14 @@ def member_limits(
 
 
 def _highest_level(actions: Set[str], *, may_extend: bool) -> Level | None:
-    """Return the highest storable level that allows nothing in a folder beyond these actions."""
-    for level in reversed(Level):
-        if level is Level.EDIT and not may_extend:  # Older nodes don't know this level.
+    """Return the highest storable level that allows nothing in a folder beyond these actions.
+
+    `may_extend` says whether every node knows the level EDIT.
+    """
+    for level in reversed(Level):  # From OWNER down to READ.
+        if level is Level.EDIT and not may_extend:
             continue
+        # A folder's grant never gives the level's actions on the bucket itself.
         allowed_in_folder = LEVEL_ACTIONS[level] & (ON_OBJECTS | LISTINGS)
         if allowed_in_folder <= actions:
             return level

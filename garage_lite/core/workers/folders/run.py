@@ -80,8 +80,6 @@ RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 60.0
 NAMED_MAX: Final = 50
 """Maximum grants and links that a report names."""
-SETTLING_US: Final = 60_000_000
-"""If settling is delayed for longer, someone may have shared a later folder with the old name."""
 
 
 class _Stopped(Exception):
@@ -154,9 +152,10 @@ class Run:
         """Return the grants and links of the selection, limited by the owner's present rights."""
         request = self._request
         mover = self.record.owner or request.principal.id
-        member = "" if self._acts_for_administrator() else mover
+        member = None if self._acts_for_administrator() else mover
         sharing = self._services.sharing
-        return Following(sharing, request.source, request.target, request.chosen, member)
+        seen = self.record.seen
+        return Following(sharing, request.source, request.target, request.chosen, member, seen)
 
     @cached_property
     def notes(self) -> Notes:
@@ -331,6 +330,7 @@ class Run:
                 record.stop = Stop.UNDECIDED
                 return
             record.fates = plan.pack()
+            record.seen = self._following().as_seen(plan.fates)
             record.unmerged = plan.unmerged
         await self._enter(Phase.WORKING)
 
@@ -379,10 +379,9 @@ class Run:
         if self._request.kind is Kind.MOVE:
             await self._step(self._require_saved)
             if record.was_interrupted and not await self._has_confirmed_files():
-                # Another node may have finished the move while this one was down. The files and the
-                # new grants under the old name then belong to a later folder of that name.
+                # Another node may have finished the move while this one was down. The files under
+                # the old name then belong to a later folder of that name.
                 self._is_later_folder = True
-                record.fates[UNPLANNED] = Fate.STAYS
         if self._needs_note:
             await self._step(partial(self.notes.write, is_answered=False, must=True))
         if Fate.FOLLOWS in record.fates.values():
@@ -403,15 +402,20 @@ class Run:
             ) from error
 
     async def _has_confirmed_files(self) -> bool:
-        """Return whether the old names still have anything from before the job's confirmation."""
+        """Return whether the old names still have any of the files that were meant to move."""
         at = Position()
         while at.item < len(self._request.chosen.items):
             page = await self._step(partial(self.task.page, at))
-            for entry in page.entries:
-                if entry.mtime_ms and not self.task.is_later(entry.mtime_ms):
-                    return True
+            if any(map(self._is_confirmed, page.entries)):
+                return True
             at = page.next
         return False
+
+    def _is_confirmed(self, entry: Entry) -> bool:
+        """Return whether the node stored a file before the person agreed to the job."""
+        if not entry.mtime_ms:  # A file that was selected by its name no longer exists.
+            return False
+        return not self.task.is_later(entry.mtime_ms)
 
     async def _handle_page(self) -> None:
         """Handle the next page batch by batch, count its files, and advance the position."""
@@ -443,7 +447,11 @@ class Run:
         is_repeat = record.was_interrupted or self.waiting is not None
         # `_hold_place` may have waited for so long that the bucket's settings are out of date.
         await self._catalog.confirmed_bucket(self._request.source)
+        followers = self._following().followers() if record.fates else []
         failures = await self.task.act(entries, is_repeat=is_repeat)
+        if followers:
+            outcomes = zip(entries, failures, strict=True)
+            self._update_seen(followers, [entry for entry, failure in outcomes if failure is None])
 
         error: Failure | None = None
         for entry, failure in zip(entries, failures, strict=True):
@@ -459,6 +467,20 @@ class Run:
                 error = failure
         if error is not None:
             raise error
+
+    def _update_seen(self, followers: list[Follower], moved: list[Entry]) -> None:
+        """Let the grants and links that were given during a move belong to it, if that is proven.
+
+        `followers` were read before the `moved` files left. If one of them covers a confirmed file
+        among those, it was given while its folder was still the one that the job moves.
+        """
+        following = self._following()
+        keys = [entry.key for entry in moved if self._is_confirmed(entry)]
+        self.record.seen = following.as_seen(
+            follower
+            for follower in followers
+            if following.belongs(follower, self.record.fates) or any(map(follower.covers, keys))
+        )
 
     def _must_exist(self, entry: Entry, *, is_repeat: bool) -> bool:
         """Return whether the report names a file that has disappeared.
@@ -493,15 +515,10 @@ class Run:
         if record.stop is not None and not record.may_have_changed_files:
             # No grant may follow. In a merge, it would open only the destination's other files.
             record.fates = {UNPLANNED: Fate.STAYS}
-        if record.phase is Phase.SETTLING:
-            # The node has been down since the last file moved. A grant or link that the plan does
-            # not know may belong to a later folder with the old name.
-            record.fates[UNPLANNED] = Fate.STAYS
-        due_us = self._services.store.clock.monotonic_us() + SETTLING_US
         # The phase is saved first, so that no restart moves a later folder with the old name.
         await self._enter(Phase.SETTLING)
         earlier_notes = self._following().notes()
-        outcomes = await self._step(partial(self._finish_following, due_us))
+        outcomes = await self._step(self._finish_following)
         record.access = _not_followed(outcomes)
         if record.may_have_changed_files:
             with suppress(NoSuchBucket):
@@ -509,11 +526,8 @@ class Run:
                 record.left_behind = [left.readers, left.days] if left else None
         await self._step(partial(self._record_what_is_left, earlier_notes))
 
-    async def _finish_following(self, due_us: int) -> Mapping[Follower, str]:
-        """Move the grants and links, except those that may belong to a later folder by now.
-
-        `due_us` is the time on the monotonic clock after which this step counts as delayed.
-        """
+    async def _finish_following(self) -> Mapping[Follower, str]:
+        """Give the grants and links their final names, and return what became of each."""
         record = self.record
         assert self._claims is not None
         if record.stop is not None and self._claims.is_overruled(record.id):
@@ -521,8 +535,6 @@ class Run:
             # dealt with its grants, and the two names may no longer be parts of one folder.
             record.fates = {UNPLANNED: Fate.STAYS}
             record.unmerged = []
-        elif self._services.store.clock.monotonic_us() > due_us:
-            record.fates[UNPLANNED] = Fate.STAYS
         return await self._following().finish(record.fates, is_complete=record.stop is None)
 
     async def _settle_overruled(self) -> None:

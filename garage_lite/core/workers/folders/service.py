@@ -238,6 +238,7 @@ class FolderJobs:
         log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
         # Only a job that can resume needs its plan for grants and links.
         record.fates = {}
+        record.seen = None
         record.unmerged = []
         try:
             await self._store.finish(record.id, replace(record, state=state))

@@ -5,9 +5,9 @@ import pytest
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.access.identity import LEVEL_ACTIONS
 from garage_lite.core.model.accounts import Account, Level
+from garage_lite.core.model.moving_grants import GrantMove, with_moves, without_orphaned_moves
 from garage_lite.core.store.files import following_rules as rules
 from garage_lite.core.store.files.following_rules import Doubt, Fate, Follower, Plan, Progress
-from garage_lite.core.store.files.moving_grants import GrantMove, with_moves, without_orphaned_moves
 from garage_lite.core.store.share_links import ShareLink
 
 BUCKET = BucketId(b"\1" * 32)
@@ -136,6 +136,31 @@ def test_a_follower_is_blocked_unless_the_member_has_all_its_actions(actions, al
     limits = rules.member_limits([(each, actions) for each in followers], BUCKET, may_extend=True)
     assert limits.blocked == set(followers) - allowed
     assert all(map(limits.affect, limits.blocked))
+
+
+@pytest.mark.parametrize(
+    ("planned", "seen", "is_moving", "belongs"),
+    [
+        pytest.param({"ann"}, {"ann": 5}, False, True, id="planned"),
+        pytest.param(set(), {"ann": 5}, False, True, id="seen during the move"),
+        pytest.param(set(), {}, False, False, id="never seen"),
+        pytest.param({"ann"}, {"ann": 4}, False, False, id="given again"),
+        pytest.param({"ann"}, {}, False, False, id="revoked during a batch and given again"),
+        pytest.param({"ann"}, {"ann": 4}, True, True, id="only its level has changed"),
+        pytest.param({"ann"}, None, False, True, id="planned by an older version"),
+        pytest.param(set(), None, False, False, id="not planned by an older version"),
+    ],
+)
+def test_which_followers_belong_to_a_move(planned, seen, is_moving, belongs):
+    assert rules.belongs_to_move("ann", 5, planned, seen, is_moving=is_moving) is belongs
+
+
+@pytest.mark.parametrize(
+    ("old", "key", "is_covered"),
+    [("a/", b"a/b/c", True), ("a", b"a", True), ("a", b"a.txt", False), ("a/b/", b"a/c", False)],
+)
+def test_which_files_a_follower_covers(old, key, is_covered):
+    assert rules.Follower(GRANT.holder, old, "new").covers(key) is is_covered
 
 
 @pytest.mark.parametrize(

@@ -300,7 +300,7 @@ async def test_the_grant_of_a_folder_without_files_does_not_stay_on_the_old_name
 
 @simulated
 async def test_a_grant_that_is_given_during_a_move_follows(h):
-    await h.put("a/1", "a/2")
+    await h.put("a/1", "a/2", "a/3")
     job, go_on = await h.paused("move", "a/", "b/")
     await h.give("ann", "a/")
     await asyncio.sleep(120)

@@ -5,10 +5,13 @@ from functools import partial
 
 import pytest
 
+from garage_lite.core.model.accounts import Level
+from garage_lite.core.store.files.following import Following
 from garage_lite.core.store.files.following_rules import Fate
+from garage_lite.core.store.files.transfer import NotTransferred, Reason
 from garage_lite.core.workers.folders.claims import LAPSE_MS
-from tests.core.workers.folders.household import Household
-from tests.core.workers.folders.steps import around_next, resume
+from tests.core.workers.folders.household import Household, simulated
+from tests.core.workers.folders.steps import after_power_cut, around_next, resume
 from tests.sim.cases.scripted import BUCKET, at, run_on
 
 pytestmark = pytest.mark.tier("medium")
@@ -102,3 +105,112 @@ def test_a_complete_move_that_hung_before_the_grants_moved():
         await on(cluster, 1, partial(check_only_later_folder_is_open, name="cat"))
 
     run_on(test, round_trip=0.002)
+
+
+@pytest.mark.parametrize("name", ["cat", "ann"], ids=["a new person", "a revoked person"])
+@pytest.mark.parametrize("where", ["_next_page", "_enter", "_apply_to_links"])
+@simulated
+async def test_a_move_that_hangs_after_its_last_file(h, monkeypatch, where, name):
+    """It hangs before its second pass, before settling, or after it has read the grants."""
+    job, go_on = await paused_move(h)
+    hangs, may_end = asyncio.Event(), asyncio.Event()
+
+    async def hang():
+        hangs.set()
+        await may_end.wait()
+
+    if where == "_apply_to_links":
+        monkeypatch.setattr(Following, where, lambda *_: hang())
+    else:
+        around_next(h.jobs.run_of(job), where, before=hang)
+    go_on.set()
+    await hangs.wait()
+    await h.revoke("ann", "Old/")
+    await h.give(name, "Old/")
+    assert await h.readable(h.principal(name)) == set()
+    await h.put("Old/later")
+    may_end.set()
+    await h.ended(job)
+    assert h.grants(name) == {"Old/": "read"}
+
+
+@pytest.mark.parametrize("name", ["cat", "ann"], ids=["a new person", "a revoked person"])
+@pytest.mark.parametrize("is_canceled", [False, True])
+def test_a_move_whose_folder_is_replaced_while_its_node_is_down(is_canceled, name):
+    async def interrupt(h):
+        job, _ = await paused_move(h)
+        if is_canceled:
+            await h.jobs.cancel(job)
+
+    async def replace_folder(h):
+        for key in FILES & (await h.files()).keys():
+            await h.node.objects.delete(h.bucket, key.encode())
+        await h.revoke("ann", "Old/")
+        await share_later_folder(h, name)
+        await check(h)
+
+    async def check(h):
+        assert await h.readable(h.principal(name)) == {"Old/later"}
+
+    async def test(cluster):
+        await on(cluster, 0, interrupt)
+        cluster.nodes[0].kill(power=True)
+        await asyncio.sleep(3600)
+        await on(cluster, 1, replace_folder)
+        await cluster.nodes[0].start()
+        await on(cluster, 0, resume)
+        await on(cluster, 1, check)
+
+    run_on(test, round_trip=0.002)
+
+
+@simulated
+async def test_only_what_is_shared_before_its_files_leave_follows_them(h):
+    await h.put("Old/a/1", "Old/b/1", "Old/c/1", "Old/d/1")
+    job, go_on = await h.paused("move", "Old/", "New/")
+    await h.put("Old/a/later")
+    for name, folder in (("cat", "Old/a/"), ("dan", "Old/c/")):
+        await h.give(name, folder)
+        await h.share(name, folder)
+    go_on.set()
+    await h.ended(job)
+    assert (h.grants("cat"), h.link("cat").key) == ({"Old/a/": "read"}, "Old/a/")
+    assert (h.grants("dan"), h.link("dan").key) == ({"New/c/": "read"}, "New/c/")
+
+
+@simulated
+async def test_a_file_that_fails_to_move_proves_nothing_about_a_later_grant(h):
+    await h.put("Old/a/1", "Old/b/1", "Old/c/1", "Old/c/2")
+    job, go_on = await h.paused("move", "Old/", "New/")
+    await h.put("New/c/private")
+    for key in (b"Old/c/1", b"Old/c/2"):
+        h.jobs.run_of(job).task.act = refusing(h.jobs.run_of(job).task.act, key)
+    await h.give("cat", "Old/c/")
+    go_on.set()
+    await h.ended(job)
+    assert h.grants("cat") == {"Old/c/": "read"}
+
+
+def refusing(act, key):
+    async def act_or_refuse(entries, **options):
+        if entries[0].key == key:
+            return [NotTransferred(Reason.GONE)]
+        return await act(entries, **options)
+
+    return act_or_refuse
+
+
+@simulated
+async def test_a_restart_forgets_no_grant_that_belongs_to_the_move(h):
+    await h.put("Old/a/1", "Old/b/1", "Old/c/1", "Old/d/1")
+    await h.give("ann", "Old/a/", Level.WRITE)
+    job, go_on = await h.paused("move", "Old/", "New/")
+    await h.give("dan", "Old/c/")
+    around_next(h.jobs.run_of(job), "_enter", after=asyncio.Event().wait)
+    go_on.set()
+    await asyncio.sleep(10)
+    await h.give("ann", "Old/a/", Level.READ)
+    async with after_power_cut(h) as restarted:
+        await resume(restarted)
+        assert restarted.grants("ann") == {"New/a/": "read"}
+        assert restarted.grants("dan") == {"New/c/": "read"}

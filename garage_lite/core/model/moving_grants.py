@@ -40,7 +40,7 @@ def with_moves(account: Account, node: str, moves: Iterable[GrantMove], stamp: i
 def without_orphaned_moves(account: Account, stamp: int) -> Account:
     """Return the account without any node's moves of grants that no longer exist.
 
-    A node that failed may have left some. They must not apply to a later grant with the old name.
+    A revocation leaves them behind. They must not apply to a later grant with the old name.
     """
     settings = [name for name in account.settings.entries if name.startswith(MOVING)]
     for setting in settings:
