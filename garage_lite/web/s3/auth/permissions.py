@@ -159,7 +159,8 @@ def _check_missing_prefix(request: S3Request, action: str) -> None:
 def _limited_access(facts: RequestFacts, error: AccessDenied) -> AccessDecision:
     """Return how a request that fails its rules may still be answered, or else raise `error`.
 
-    Applications need these answers to work in one folder. None of them shows an object.
+    Applications need these answers to work in one folder. None shows anything outside that folder
+    but the names of the folders above it.
     """
     request = facts.request
     operation = request.operation.name
@@ -330,6 +331,11 @@ def is_listed(request: S3Request, bucket: Bucket) -> bool:
 
     actions = (LIST_BUCKET, GET_LOCATION)
     return any(identity.permits(bucket, action, None, values_of) for action in actions)
+
+
+def may_read(target: RequestFacts) -> bool:
+    """Return whether the requester may read the target. A copy of it can need more rights."""
+    return _authority(target).allows(target, versioned(GET_OBJECT, target.version_id))
 
 
 def may_list_key(target: RequestFacts) -> bool:

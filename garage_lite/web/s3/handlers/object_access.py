@@ -17,6 +17,7 @@ from garage_lite.web.s3.auth.permissions import (
     action_of,
     bind_variables,
     may_list_key,
+    may_read,
     policy_for,
     refusal,
     require,
@@ -98,7 +99,7 @@ async def is_visible_source(context: S3Context, source: RequestFacts) -> bool:
         return False
     bind_variables(context.catalog, source.request, source.bucket)
     source.is_source = True
-    return refusal(source.load(version)) is None or may_list_key(source)
+    return may_read(source.load(version)) or may_list_key(source)
 
 
 @contextmanager
