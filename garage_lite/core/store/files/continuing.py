@@ -37,10 +37,9 @@ NOTES_MAX: Final = 256
 PREVIEW_VERSIONS: Final = 5000
 """The versions that a request looks at. A job looks at all of them before it moves a file."""
 _PAGE_VERSIONS: Final = 500
-OVERFLOWED: Final = "overflowed"
-"""In place of a digest, this names a lasting note which says that an unanswered one was dropped."""
-DROP: Final = 0
-"""In place of an encoded note, this makes `StoppedRenames.change` drop only that note."""
+_OVERFLOWED: Final = "overflowed"
+"""The name of the entry that `StoppedRenames.has_overflowed` reads. It has the form of a note, so
+that older nodes keep it."""
 
 
 class Note(NamedTuple):
@@ -59,7 +58,11 @@ class Note(NamedTuple):
         return -self.timestamp_us if self.is_answered else self.timestamp_us
 
 
-def note_of(bucket: BucketId, old: bytes, new: bytes, label: str = "") -> str:
+_LASTING_NOTE: Final = Note(timestamp_us=1, is_answered=False)
+"""No move has this timestamp, so the end of none removes this note."""
+
+
+def note_digest(bucket: BucketId, old: bytes, new: bytes, label: str = "") -> str:
     """Return the digest under which a note is stored. `label` tells notes with the same names
     apart. For a grant or a link, it is the holder's id."""
     return hashlib.sha256(repr((bucket.hex(), old, new, label)).encode()).hexdigest()[:24]
@@ -77,31 +80,34 @@ def belongs_to_rename(entry: VersionEntry, stopped_us: int, *, is_in_old_folder:
     return is_in_old_folder and entry.mtime_ms <= stopped_us // 1000
 
 
+def _decode_notes(document: Any) -> dict[str, Note]:
+    return {digest: Note.decode(value) for digest, value in document or ()}
+
+
 def with_notes(
-    stored: Mapping[str, int], ended: Collection[int], added: Mapping[str, int]
-) -> dict[str, int]:
-    """Return the encoded notes with the `added` ones, and without those whose value has `ended`.
+    stored: Mapping[str, Note],
+    added: Mapping[str, Note],
+    *,
+    ended: Collection[Note],
+    dropped: Collection[str],
+) -> dict[str, Note]:
+    """Return the notes with the `added` ones, without all that equal an `ended` one, and without
+    those whose digests are `dropped`.
 
-    Beyond `NOTES_MAX`, answered notes are dropped before unanswered ones, each the oldest first.
+    Beyond `NOTES_MAX`, answered notes make room before unanswered ones, each the oldest first.
     """
-    notes = {
-        digest: value
-        for digest, value in stored.items()
-        if value not in ended and digest not in added
-    }
-    notes |= {digest: value for digest, value in added.items() if value != DROP}
+    notes = {}
+    for digest, note in stored.items():
+        is_replaced = digest in added  # It is added again below, as one of the newest.
+        if not (note in ended or digest in dropped or is_replaced):
+            notes[digest] = note
+    notes.update(added)
 
-    answered = []
-    unanswered = []
-    for digest, value in notes.items():
-        if Note.decode(value).is_answered:
-            answered.append(digest)
-        else:
-            unanswered.append(digest)
+    answered = [digest for digest, note in notes.items() if note.is_answered]
+    unanswered = [digest for digest, note in notes.items() if not note.is_answered]
     if len(unanswered) > NOTES_MAX:
-        # No move has this timestamp, so none ends the note. It goes last, so that it is kept.
-        notes[OVERFLOWED] = Note(timestamp_us=1, is_answered=False).encode()
-        unanswered.append(OVERFLOWED)
+        notes[_OVERFLOWED] = _LASTING_NOTE
+        unanswered.append(_OVERFLOWED)  # It goes last, so that it is kept.
     kept = [*answered, *unanswered][-NOTES_MAX:]
     return {digest: notes[digest] for digest in kept}
 
@@ -118,20 +124,25 @@ class StoppedRenames:
         self._versions_left = PREVIEW_VERSIONS if is_preview else float("inf")
         self._scans: dict[tuple[bytes, int], bool] = {}
         """The results of `_holds_only_its_part`, by folder and timestamp."""
-        self.notes: dict[str, int] = dict(settings.get(_SETTING) or ())
-        """The encoded notes by digest."""
+        self.notes = _decode_notes(settings.get(_SETTING))
+        """The notes by digest."""
         self.outdated: list[str] = []
         """The digests of notes whose folders have turned out to hold unrelated files."""
+
+    @property
+    def has_overflowed(self) -> bool:
+        """Whether an unanswered note has ever been dropped for lack of room."""
+        return _OVERFLOWED in self.notes
 
     async def continues(self, old: bytes, new: bytes, holder_id: str = "") -> bool:
         """Return whether `new` holds nothing but the other part of the folder `old`.
 
         Moving `old` to `new` then finishes a stopped rename, or takes one back.
         """
-        forwards = note_of(self._bucket, old, new, holder_id)
+        forwards = note_digest(self._bucket, old, new, holder_id)
         if await self._is_note_valid(forwards, new, is_old_folder=False):
             return True
-        backwards = note_of(self._bucket, new, old, holder_id)
+        backwards = note_digest(self._bucket, new, old, holder_id)
         return await self._is_note_valid(backwards, new, is_old_folder=True)
 
     async def _is_note_valid(self, digest: str, folder: bytes, *, is_old_folder: bool) -> bool:
@@ -141,7 +152,7 @@ class StoppedRenames:
         """
         if digest not in self.notes:
             return False
-        stopped_us = Note.decode(self.notes[digest]).timestamp_us
+        stopped_us = self.notes[digest].timestamp_us
         if (folder, stopped_us) not in self._scans:
             self._scans[folder, stopped_us] = await self._holds_only_its_part(
                 folder, stopped_us, is_old_folder=is_old_folder
@@ -176,20 +187,25 @@ class StoppedRenames:
         return True
 
     async def change(
-        self, dropped: Collection[str], added: dict[str, int], *, must: bool = False
+        self,
+        ended: Collection[str],
+        added: Mapping[str, Note],
+        *,
+        dropped: Collection[str] = (),
+        must: bool = False,
     ) -> None:
-        """Drop the notes with the digests in `dropped`, and store the encoded notes in `added`.
+        """Store the `added` notes, and remove those with the digests in `ended` and `dropped`.
 
-        The notes of one rename have the same timestamp, and dropping one drops them all. A failure
-        is only logged, unless the change `must` be stored.
+        The notes of one rename have the same timestamp. An `ended` one takes all of them along,
+        and a `dropped` one none. A failure is only logged, unless the change `must` be stored.
         """
-        ended = {self.notes[digest] for digest in dropped if digest in self.notes}
-        if not added and not ended:
+        ended_notes = {self.notes[digest] for digest in ended if digest in self.notes}
+        if not (added or ended_notes or dropped):
             return
 
         def changed(document: Any) -> Any:
-            notes = with_notes(dict(document or ()), ended, added)
-            return [[digest, value] for digest, value in notes.items()] or None
+            notes = with_notes(_decode_notes(document), added, ended=ended_notes, dropped=dropped)
+            return [[digest, note.encode()] for digest, note in notes.items()] or None
 
         try:
             await self._settings.change(_SETTING, changed)

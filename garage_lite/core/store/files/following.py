@@ -46,7 +46,7 @@ from garage_lite.core.model.moving_grants import (
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.accounts import Accounts
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.files.continuing import StoppedRenames, note_of
+from garage_lite.core.store.files.continuing import StoppedRenames, note_digest
 from garage_lite.core.store.files.following_rules import (
     LOWERED,
     Doubt,
@@ -403,7 +403,7 @@ class Following:
 
     # --- for the second run of a move that has stopped (continuing.py)
 
-    def notes(self) -> set[str]:
+    def note_digests(self) -> set[str]:
         """Return the digests that an earlier rename between these names can have stored."""
         digests = set()
         for folder in self._renamed_folders():
@@ -445,7 +445,7 @@ class Following:
                 yield _RenamedFolder.of(follower)
 
     def _digest(self, folder: _RenamedFolder) -> str:
-        return note_of(self._source, folder.old, folder.new, folder.holder_id)
+        return note_digest(self._source, folder.old, folder.new, folder.holder_id)
 
     # --- where the files are
 

@@ -32,7 +32,7 @@ from garage_lite.core.errors import (
     QuotaExceeded,
 )
 from garage_lite.core.model.buckets import Permission
-from garage_lite.core.store.files.continuing import StoppedRenames
+from garage_lite.core.store.files.continuing import Note, StoppedRenames
 from garage_lite.core.store.files.effects import Comparison, LeftBehind, Party, party_of
 from garage_lite.core.store.files.following import Following, end_moves
 from garage_lite.core.store.files.following_rules import UNPLANNED, Fate, Follower, Plan
@@ -517,14 +517,14 @@ class Run:
             record.fates = {UNPLANNED: Fate.STAYS}
         # The phase is saved first, so that no restart moves a later folder with the old name.
         await self._enter(Phase.SETTLING)
-        earlier_notes = self._following().notes()
+        earlier_digests = self._following().note_digests()
         outcomes = await self._step(self._finish_following)
         record.access = _not_followed(outcomes)
         if record.may_have_changed_files:
             with suppress(NoSuchBucket):
                 left = await self._step(partial(self.left_behind, Plan()))
                 record.left_behind = [left.readers, left.days] if left else None
-        await self._step(partial(self._record_what_is_left, earlier_notes))
+        await self._step(partial(self._record_what_is_left, earlier_digests))
 
     async def _finish_following(self) -> Mapping[Follower, str]:
         """Give the grants and links their final names, and return what became of each."""
@@ -548,7 +548,7 @@ class Run:
         names = [item.source for item in self._request.chosen.items]
         await self._step(partial(end_moves, sharing, node, self._request.source, names))
 
-    async def _record_what_is_left(self, earlier_notes: set[str]) -> None:
+    async def _record_what_is_left(self, earlier_digests: set[str]) -> None:
         """Store what a second run of an incomplete move needs, in place of an earlier run's notes.
 
         A folder that now has files under both names gets a note (core/store/files/continuing.py),
@@ -558,12 +558,13 @@ class Run:
         following = self._following()
         if record.stop is not None:
             record.left = await following.items_left()
-        notes: dict[str, int] = {}
+        notes: dict[str, Note] = {}
         if not record.is_complete:
             split = await following.split(record.unmerged)
             if split:
-                notes = dict.fromkeys(split, self._services.storage.tables.timestamps.next_date())
-        await self.notes.stored(is_preview=False).change(earlier_notes, notes)
+                stopped_us = self._services.storage.tables.timestamps.next_date()
+                notes = dict.fromkeys(split, Note(stopped_us, is_answered=False))
+        await self.notes.stored(is_preview=False).change(earlier_digests, notes)
 
     # --- one step
 

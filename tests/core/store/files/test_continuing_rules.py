@@ -5,10 +5,11 @@ import pytest
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.model.objects import RENAMED_FROM
 from garage_lite.core.store.files import continuing
-from garage_lite.core.store.files.continuing import DROP, Note, belongs_to_rename, with_notes
+from garage_lite.core.store.files.continuing import Note, belongs_to_rename, with_notes
 from garage_lite.core.store.listing.pages import VersionEntry
 
 STOPPED_MS = 5000
+FIRST = Note(1, is_answered=False)
 FILE = VersionEntry(
     b"a", "null", is_marker=False, is_latest=True, size=1, etag=b"", parts=0, mtime_ms=1
 )
@@ -43,16 +44,18 @@ def test_an_answered_note_is_stored_with_a_negative_timestamp(stored, is_answere
 
 
 @pytest.mark.parametrize(
-    ("ended", "added", "expected"),
+    ("ended", "dropped", "added", "expected"),
     [
-        pytest.param({1}, {}, {"c": -2}, id="a rename's notes end together"),
-        pytest.param(set(), {"a": DROP}, {"b": 1, "c": -2}, id="one is dropped alone"),
-        pytest.param(set(), {"d": 3}, {"a": 1, "b": 1, "d": 3}, id="the answered one makes room"),
-        pytest.param(
-            set(), {"d": 3, "e": 3}, {"d": 3, "e": 3, "overflowed": 1}, id="then the oldest"
-        ),
+        pytest.param({FIRST}, "", "", {"c": -2}, id="a rename's notes end together"),
+        pytest.param(set(), "a", "", {"b": 1, "c": -2}, id="one is dropped alone"),
+        pytest.param(set(), "", "d", {"a": 1, "b": 1, "d": 3}, id="the answered one makes room"),
+        pytest.param(set(), "", "de", {"d": 3, "e": 3, "overflowed": 1}, id="then the oldest"),
+        pytest.param(set(), "", "dea", {"e": 3, "a": 3, "overflowed": 1}, id="not a renewed one"),
     ],
 )
-def test_which_notes_are_kept(monkeypatch, ended, added, expected):
+def test_which_notes_are_kept(monkeypatch, ended, dropped, added, expected):
     monkeypatch.setattr(continuing, "NOTES_MAX", 3)
-    assert with_notes({"a": 1, "b": 1, "c": -2}, ended, added) == expected
+    stored = {"a": FIRST, "b": FIRST, "c": Note(2, is_answered=True)}
+    new_notes = dict.fromkeys(added, Note(3, is_answered=False))
+    kept = with_notes(stored, new_notes, ended=ended, dropped=set(dropped))
+    assert {digest: note.encode() for digest, note in kept.items()} == expected

@@ -9,7 +9,7 @@ from garage_lite.core.errors import Unavailable
 from garage_lite.core.model.accounts import Level
 from garage_lite.core.store import share_links
 from garage_lite.core.store.files import continuing
-from garage_lite.core.store.files.continuing import note_of
+from garage_lite.core.store.files.continuing import Note, note_digest
 from garage_lite.core.store.files.following import end_moves
 from garage_lite.core.store.files.following_rules import LOWERED, Doubt, Fate
 from garage_lite.core.store.settings import SharedSettings
@@ -252,16 +252,18 @@ async def test_only_an_unmerged_folder_with_files_under_both_names_gets_a_note(h
     plan = await move.plan(None, stopped_renames(h))
     await h.put("New/moved/a")
     await put_in_bin(h, "New/split/b")
-    assert await move.split(plan.unmerged) == [note_of(h.bucket.id, b"Old/split/", b"New/split/")]
+    assert await move.split(plan.unmerged) == [
+        note_digest(h.bucket.id, b"Old/split/", b"New/split/")
+    ]
     assert await move.items_left() == [0, 2, 3]
-    assert following(h, chosen, to=BUCKET).notes() == set()
+    assert following(h, chosen, to=BUCKET).note_digests() == set()
 
 
 @simulated
 async def test_a_file_that_was_uploaded_to_the_new_folder_makes_a_merge(h):
     await h.put("Old/left", "New/uploaded")
-    digest = note_of(h.bucket.id, b"Old/", b"New/")
-    await stopped_renames(h).change([], {digest: h.clock.now_us()})
+    digest = note_digest(h.bucket.id, b"Old/", b"New/")
+    await stopped_renames(h).change([], {digest: Note(h.clock.now_us(), False)})
     stopped = stopped_renames(h)
     assert await stopped.continues(b"New/", b"Old/")
     assert stopped.outdated == []
@@ -274,7 +276,9 @@ async def test_a_job_checks_the_files_that_a_preview_skips(h, monkeypatch):
     monkeypatch.setattr(continuing, "PREVIEW_VERSIONS", 1)
     monkeypatch.setattr(continuing, "_PAGE_VERSIONS", 1)
     await h.put("Old/1")
-    await stopped_renames(h).change([], {note_of(h.bucket.id, b"Old/", b"New/"): h.clock.now_us()})
+    await stopped_renames(h).change(
+        [], {note_digest(h.bucket.id, b"Old/", b"New/"): Note(h.clock.now_us(), False)}
+    )
     await asyncio.sleep(1)
     await h.put("Old/later")
     assert await stopped_renames(h, is_preview=True).continues(b"New/", b"Old/")
@@ -284,7 +288,7 @@ async def test_a_job_checks_the_files_that_a_preview_skips(h, monkeypatch):
 @simulated
 async def test_only_a_note_that_must_be_stored_fails_the_job(h, monkeypatch):
     monkeypatch.setattr(SharedSettings, "change", AsyncMock(side_effect=Unavailable()))
-    await stopped_renames(h).change([], {"digest": 1})
+    await stopped_renames(h).change([], {"digest": Note(1, False)})
     await stopped_renames(h).change(["absent"], {}, must=True)
     with pytest.raises(Unavailable):
-        await stopped_renames(h).change([], {"digest": 1}, must=True)
+        await stopped_renames(h).change([], {"digest": Note(1, False)}, must=True)

@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.buckets import Permission
-from garage_lite.core.store.files.continuing import NOTES_MAX, note_of
+from garage_lite.core.store.files.continuing import NOTES_MAX, Note, note_digest
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.settings import SharedSettings
 from tests.core.workers.folders.household import simulated
@@ -77,7 +77,8 @@ async def test_which_requests_may_repeat_an_unanswered_move(h):
 
 @simulated
 async def test_the_note_of_a_stopped_rename_applies_within_its_bucket(h):
-    await notes(h, "move", "a/", "b/").stored().change([], {note_of(h.bucket.id, b"a/", b"b/"): 1})
+    added = {note_digest(h.bucket.id, b"a/", b"b/"): Note(1, is_answered=False)}
+    await notes(h, "move", "a/", "b/").stored().change([], added)
     assert notes(h, "move", "a/", "b/").may_repeat
     assert notes(h, "move", "b/", "a/").may_repeat
     assert not notes(h, "move", "a/", "b/", to=BUCKET).may_repeat
