@@ -15,7 +15,7 @@ from garage_lite.core.store.files.tree import EmptyBody, Name
 from garage_lite.web.console.dav.content import type_headers
 from garage_lite.web.console.dav.errors import DavError
 from garage_lite.web.console.dav.locks import LOCK_SECONDS_MAX, Lock, signed_lock
-from garage_lite.web.console.dav.request import DAV, XML_TYPE, DavRequest, is_finder, place_of
+from garage_lite.web.console.dav.request import DAV, XML_TYPE, DavRequest, full_path_of, is_finder
 from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.protocol.xml import DECLARATION, Element, escape
@@ -64,7 +64,7 @@ def _requested_lock(request: DavRequest, name: Name, lockinfo: Element) -> Lock:
     """Return the lock that a request asks for, with its token. It is not yet in force."""
     scope = lockinfo.child(DAV + "lockscope")
     lock = Lock(
-        place_of(name.files, name.path),
+        full_path_of(name.files, name.path),
         request.key,
         is_deep=request.require_depth("0", "infinity") == "infinity",
         is_shared=scope is not None and scope.child(DAV + "shared") is not None,
@@ -154,7 +154,7 @@ async def unlock(request: DavRequest) -> HttpResponse:
     if not token:
         raise DavError(400, "The header Lock-Token is missing.")
     name = await request.changeable(request.target)
-    if signed_lock(token, place_of(name.files, name.path), request.key) is None:
+    if signed_lock(token, full_path_of(name.files, name.path), request.key) is None:
         status = 412 if is_finder(request.http.headers) else 409  # To Finder, 409 means "no file".
         raise DavError(status, "This key has no such lock on this file or folder.")
     for each in request.locks_on(name):

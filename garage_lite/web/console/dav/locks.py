@@ -24,11 +24,11 @@ from garage_lite.core.store.files.selection import paths_to
 LOCK_SECONDS_MAX: Final = 600
 LOCKS_BYTES_MAX: Final = 2 * MIB
 _ENDED_MAX: Final = 4096
-"""Maximum places for which the table remembers that a lock has ended."""
+"""Maximum full paths for which the table remembers that a lock has ended."""
 SHARED_MAX: Final = 32
 """Maximum locks on one file or folder."""
 _LOCK_BYTES: Final = 700
-"""The memory that a lock takes, without its place and its owner."""
+"""The memory that a lock takes, without its full path and its owner."""
 _SCHEME: Final = "opaquelocktoken:"
 _TOKEN: Final = re.compile(_SCHEME + r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _TOKEN_FIELDS: Final = struct.Struct(">3sBI")
@@ -38,7 +38,7 @@ _SHARED_FLAG: Final = 2
 
 @dataclass(slots=True, eq=False)
 class Lock:
-    place: bytes
+    full_path: bytes
     """The bucket's id in hex and the path, each with a slash after it."""
     key: AccessKey
     is_deep: bool
@@ -70,7 +70,7 @@ class Lock:
     @property
     def path(self) -> bytes:
         """The path in its bucket, with a final slash even for a file."""
-        _bucket, _, path = self.place.partition(b"/")
+        _bucket, _, path = self.full_path.partition(b"/")
         return path
 
     @property
@@ -80,7 +80,7 @@ class Lock:
 
     @property
     def size(self) -> int:
-        return _LOCK_BYTES + len(self.place) + len(self.owner)
+        return _LOCK_BYTES + len(self.full_path) + len(self.owner)
 
 
 class _TokenFields(NamedTuple):
@@ -91,10 +91,10 @@ class _TokenFields(NamedTuple):
     serial: int
 
 
-def _token(fields: _TokenFields, place: bytes, key: AccessKey) -> str:
-    """Return a token in the form of a UUID, which is valid only for this place and access key."""
+def _token(fields: _TokenFields, full_path: bytes, key: AccessKey) -> str:
+    """Return a token in the form of a UUID, which is valid only for this full path and key."""
     packed = _TOKEN_FIELDS.pack(*fields)
-    mac = hmac.digest(key.secret.encode(), b"lock" + packed + place, "sha256")
+    mac = hmac.digest(key.secret.encode(), b"lock" + packed + full_path, "sha256")
     text = (packed + mac[:8]).hex()
     return f"{_SCHEME}{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
 
@@ -104,8 +104,8 @@ def _fields_of(token: str) -> _TokenFields:
     return _TokenFields._make(_TOKEN_FIELDS.unpack_from(packed))
 
 
-def signed_lock(token: str, place: bytes, key: AccessKey) -> Lock | None:
-    """Return the lock of a token, if it was issued to this access key and covers this place.
+def signed_lock(token: str, full_path: bytes, key: AccessKey) -> Lock | None:
+    """Return the lock of a token, if it was issued to this access key and covers this full path.
 
     The lock need not be in force.
     """
@@ -114,8 +114,8 @@ def signed_lock(token: str, place: bytes, key: AccessKey) -> Lock | None:
     fields = _fields_of(token)
     is_deep = bool(fields.flags & _DEEP_FLAG)
     is_shared = bool(fields.flags & _SHARED_FLAG)
-    # A token does not contain its place, and a deep lock may be on any folder above this one.
-    candidates = paths_to(place) if is_deep else [place]
+    # A token does not contain its path, and a deep lock may be on any folder above this one.
+    candidates = paths_to(full_path) if is_deep else [full_path]
     for candidate in candidates:
         if token == _token(fields, candidate, key):
             return Lock(candidate, key, is_deep=is_deep, is_shared=is_shared, token=token)
@@ -128,12 +128,12 @@ class Locks:
     def __init__(self, process: bytes) -> None:
         self._process = process
         self._serial = 0
-        self._by_place: dict[bytes, list[Lock]] = {}
+        self._by_full_path: dict[bytes, list[Lock]] = {}
         self._by_person: dict[str, dict[Lock, None]] = {}
         """Each person's locks as an ordered set, oldest first."""
         self._size = 0
         self._returning_serial_min: dict[int, int] = {}
-        """By the hash of a place where a lock has ended, the lowest serial that may return."""
+        """By the hash of a full path where a lock has ended, the lowest serial that may return."""
 
     def sign(self, lock: Lock) -> None:
         """Give a new lock its token."""
@@ -143,7 +143,8 @@ class Locks:
             flags |= _DEEP_FLAG
         if lock.is_shared:
             flags |= _SHARED_FLAG
-        lock.token = _token(_TokenFields(self._process, flags, self._serial), lock.place, lock.key)
+        fields = _TokenFields(self._process, flags, self._serial)
+        lock.token = _token(fields, lock.full_path, lock.key)
 
     def _serial_of(self, lock: Lock) -> int:
         """Return a lock's position in the order of issue. Those of other processes come first."""
@@ -151,40 +152,40 @@ class Locks:
         return fields.serial if fields.process == self._process else 0
 
     def may_return(self, lock: Lock, now_s: float) -> bool:
-        """Return whether a lock is out of force, and nobody is known to have locked its place."""
-        if self._serial_of(lock) < self._returning_serial_min.get(hash(lock.place), 0):
+        """Return whether a lock is out of force, and nobody is known to have locked its path."""
+        if self._serial_of(lock) < self._returning_serial_min.get(hash(lock.full_path), 0):
             return False
-        # A token does not say whether its place is a folder, so locks inside it count too.
+        # A token does not say whether its lock is on a folder, so locks inside it count too.
         return self.is_free_for(lock, now_s, is_folder=True)
 
-    def covering(self, place: bytes, now_s: float, *, below: bool = False) -> list[Lock]:
-        """Return the locks that apply to a place, and with `below` those on anything in it."""
+    def covering(self, full_path: bytes, now_s: float, *, below: bool = False) -> list[Lock]:
+        """Return the locks that apply to a full path, and with `below` those on anything in it."""
         locks = []
-        for outer_place in paths_to(place):
-            there = self._by_place.get(outer_place, ())
-            locks += [lock for lock in there if lock.is_deep or lock.place == place]
+        for outer_path in paths_to(full_path):
+            there = self._by_full_path.get(outer_path, ())
+            locks += [lock for lock in there if lock.is_deep or lock.full_path == full_path]
         if below:
-            locks += self._inside(place)
+            locks += self._inside(full_path)
         return [lock for lock in locks if lock.is_in_force(now_s)]
 
     def _inside(self, folder: bytes) -> list[Lock]:
         """Return the locks on anything inside a folder. This scans the whole table."""
         inside = []
-        for place, locks in self._by_place.items():
-            if place.startswith(folder) and place != folder:
+        for full_path, locks in self._by_full_path.items():
+            if full_path.startswith(folder) and full_path != folder:
                 inside += locks
         return inside
 
     def is_free_for(self, lock: Lock, now_s: float, *, is_folder: bool) -> bool:
         """Return whether the locks in force allow this one to be added."""
-        others = self.covering(lock.place, now_s, below=is_folder and lock.is_deep)
+        others = self.covering(lock.full_path, now_s, below=is_folder and lock.is_deep)
         if len(others) >= SHARED_MAX:
             return False
         return all(lock.may_coexist_with(other) for other in others)
 
     def add(self, lock: Lock, now_s: float) -> None:
         """Put a lock in force. If the table is full, whoever has most locks loses the oldest."""
-        for earlier in list(self._by_place.get(lock.place, ())):
+        for earlier in list(self._by_full_path.get(lock.full_path, ())):
             if not earlier.is_in_force(now_s):
                 self.remove(earlier)
         while self._size + lock.size > LOCKS_BYTES_MAX:
@@ -192,31 +193,31 @@ class Locks:
             oldest = next(iter(most_locks))
             self.remove(oldest)
         lock.used_s = now_s
-        self._by_place.setdefault(lock.place, []).append(lock)
+        self._by_full_path.setdefault(lock.full_path, []).append(lock)
         self._by_person.setdefault(lock.person, {})[lock] = None
         self._size += lock.size
 
     def remove(self, lock: Lock) -> None:
         """Take a lock out of the table, if it is there. It may still return."""
-        locks = self._by_place.get(lock.place, [])
+        locks = self._by_full_path.get(lock.full_path, [])
         if lock not in locks:
             return
         locks.remove(lock)
         if not locks:
-            del self._by_place[lock.place]
+            del self._by_full_path[lock.full_path]
         del self._by_person[lock.person][lock]
         self._size -= lock.size
 
     def end(self, lock: Lock, *, may_return: bool = False) -> None:
         """Remove a lock that its client has given up. `may_return` applies to this lock alone.
 
-        No earlier lock on its place may return, because this client may have changed the file.
+        No earlier lock on its full path may return, because this client may have changed the file.
         """
         self.remove(lock)
         serial = self._serial_of(lock)
         serials = self._returning_serial_min
-        serials.pop(hash(lock.place), None)  # This makes the place the newest in the order.
-        serials[hash(lock.place)] = serial if may_return else serial + 1
+        serials.pop(hash(lock.full_path), None)  # This makes it the newest in the order.
+        serials[hash(lock.full_path)] = serial if may_return else serial + 1
         if len(serials) > _ENDED_MAX:
             oldest = next(iter(serials))
             del serials[oldest]

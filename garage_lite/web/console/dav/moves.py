@@ -46,7 +46,7 @@ from garage_lite.web.console.dav.deleting import (
 from garage_lite.web.console.dav.errors import DavError, not_transferred
 from garage_lite.web.console.dav.failed_uploads import SAVE_HAS_FAILED
 from garage_lite.web.console.dav.jobs import Jobs, Moment
-from garage_lite.web.console.dav.request import DavRequest, place_of
+from garage_lite.web.console.dav.request import DavRequest, full_path_of
 from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse, has_left
 
@@ -138,17 +138,19 @@ async def _destination(request: DavRequest, source: Name) -> Name:
         raise DavError(400, "The header Destination is missing.")
     spelled = Target.parse(url)
     target = await request.changeable(spelled)
-    source_place = place_of(source.files, source.path)
+    source_full_path = full_path_of(source.files, source.path)
 
     # A name is found in any Unicode form. If another spelling leads to the source itself, the
     # client wants to change only that form, and so the new name is taken as it is spelled.
-    leads_to_source = place_of(target.files, target.path) == source_place
+    leads_to_source = full_path_of(target.files, target.path) == source_full_path
     if leads_to_source and spelled.path != request.target.path:
         last_name = spelled.path.removeprefix(parent_of(spelled.path))
         target = Name(target.files, parent_of(source.path) + last_name)
 
-    target_place = place_of(target.files, target.path)
-    if source_place.startswith(target_place) or target_place.startswith(source_place):
+    target_full_path = full_path_of(target.files, target.path)
+    contains_source = source_full_path.startswith(target_full_path)
+    is_inside_source = target_full_path.startswith(source_full_path)
+    if contains_source or is_inside_source:
         raise DavError(403, "The destination is the source, contains it, or lies inside it.")
     await request.require_parent(target, as_folder=source.is_folder)
     return target

@@ -33,7 +33,7 @@ from garage_lite.web.console.dav.properties import (
     Query,
     entry_of,
 )
-from garage_lite.web.console.dav.request import XML_TYPE, DavRequest, is_finder, place_of
+from garage_lite.web.console.dav.request import XML_TYPE, DavRequest, full_path_of, is_finder
 from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.documents.listing import etag_text
@@ -187,7 +187,7 @@ def _locks_getter(request: DavRequest, bucket_name: str, files: Tree) -> Getter:
     """Return the getter of the locks that cover an entry of this bucket."""
 
     def locks_xml(entry: Entry) -> str:
-        locks = request.locks.covering(place_of(files, entry.key), request.now_s)
+        locks = request.locks.covering(full_path_of(files, entry.key), request.now_s)
         return "".join(lock_xml(request, bucket_name, lock) for lock in locks)
 
     return locks_xml

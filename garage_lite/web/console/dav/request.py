@@ -48,13 +48,13 @@ def is_microsoft(headers: Mapping[str, str]) -> bool:
     return headers.get("User-Agent", "").startswith(("Microsoft", "DavClnt"))
 
 
-def place_of(files: Tree, key: bytes) -> bytes:
-    """Return the *place* of a key: its bucket's id in hex and its path, each with a final slash.
+def full_path_of(files: Tree, key: bytes) -> bytes:
+    """Return a key's *full path*: its bucket's id in hex and its path, each with a final slash.
 
-    One place begins with another exactly if it is the same or lies inside it.
+    One full path begins with another exactly if it is the same or lies inside it.
     """
-    place = b"%b/%b" % (files.bucket.id.hex().encode(), key)
-    return place.removesuffix(b"/") + b"/"
+    full_path = b"%b/%b" % (files.bucket.id.hex().encode(), key)
+    return full_path.removesuffix(b"/") + b"/"
 
 
 class DavRequest:
@@ -222,11 +222,11 @@ class DavRequest:
 
         Creating or deleting a name changes its folder too. Deleting a folder changes all inside it.
         """
-        place = place_of(name.files, name.path)
+        full_path = full_path_of(name.files, name.path)
         now_s = self.now_s
-        locks = self.locks.covering(place, now_s, below=deletes and name.is_folder)
+        locks = self.locks.covering(full_path, now_s, below=deletes and name.is_folder)
         if deletes or not name.exists:
-            locks += self.locks.covering(parent_of(place), now_s)
+            locks += self.locks.covering(parent_of(full_path), now_s)
         return set(locks)
 
     def _hold_locks(self, name: Name) -> None:
@@ -244,14 +244,14 @@ class DavRequest:
     def _restore_lost_locks(self, name: Name) -> None:
         """Put the locks of the sent tokens back in force after a restart or a timeout.
 
-        Nobody may have locked the place since, and the principal must have the right to write it.
+        Nobody may have locked the name since, and the principal must have the right to write it.
         """
-        place = place_of(name.files, name.path)
+        full_path = full_path_of(name.files, name.path)
         for token in self._sent_tokens:
-            lock = signed_lock(token, place, self.key)
+            lock = signed_lock(token, full_path, self.key)
             if lock is None or not self.locks.may_return(lock, self.now_s):
                 continue
-            is_on_folder_above = lock.place != place
+            is_on_folder_above = lock.full_path != full_path
             locked_key = lock.path if is_on_folder_above else name.key
             if name.files.rights.may(PUT_OBJECT, locked_key):
                 self.locks.add(lock, self.now_s)
@@ -259,16 +259,16 @@ class DavRequest:
     def require_unlocked(self, name: Name, *, deletes: bool = False) -> None:
         """Refuse to change a name that another program has locked. Call `check_conditions` first.
 
-        If a place has several shared locks, it is enough to hold one of them.
+        If a name has several shared locks, it is enough to hold one of them.
         """
-        held_places = {lock.place for lock in self.held_locks}
+        held_paths = {lock.full_path for lock in self.held_locks}
         for lock in self.locks_on(name, deletes=deletes):
-            if lock.place not in held_places:
+            if lock.full_path not in held_paths:
                 raise DavError(423, "Another program has locked this file or folder.")
 
     def end_locks(self, name: Name) -> None:
         """End the locks on and inside a name that has been deleted or moved away."""
         for lock in self.locks_on(name, deletes=True):
-            if lock.place.startswith(place_of(name.files, name.path)):
+            if lock.full_path.startswith(full_path_of(name.files, name.path)):
                 # During a save, the name gets its new file next, and the client keeps its token.
                 self.locks.end(lock, may_return=True)

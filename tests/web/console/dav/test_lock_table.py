@@ -15,14 +15,14 @@ def locks():
     return Locks(b"now")
 
 
-def signed(locks, place, kind="", key=ANN):
-    lock = Lock(place, key, is_deep="deep" in kind, is_shared="shared" in kind)
+def signed(locks, full_path, kind="", key=ANN):
+    lock = Lock(full_path, key, is_deep="deep" in kind, is_shared="shared" in kind)
     locks.sign(lock)
     return lock
 
 
-def added(locks, place, kind="", key=ANN, now_s=0):
-    lock = signed(locks, place, kind, key)
+def added(locks, full_path, kind="", key=ANN, now_s=0):
+    lock = signed(locks, full_path, kind, key)
     locks.add(lock, now_s)
     return lock
 
@@ -38,7 +38,7 @@ def test_a_token_stands_for_one_lock_of_one_key(locks, kind):
     assert signed_lock("DAV:no-lock", b"b/in/", ANN) is None
 
 
-def test_the_locks_that_cover_a_place(locks):
+def test_the_locks_that_cover_a_full_path(locks):
     deep = added(locks, b"b/", "deep")
     added(locks, b"b/")
     added(locks, b"b/other/")
@@ -57,7 +57,7 @@ def test_a_lock_ends_after_ten_minutes_unless_a_request_uses_it(locks):
 
 
 @pytest.mark.parametrize(
-    ("place", "kind", "new_kind", "expected"),
+    ("full_path", "kind", "new_kind", "expected"),
     [
         (b"b/in/", "shared", "shared", True),
         (b"b/in/", "shared", "", False),
@@ -66,8 +66,8 @@ def test_a_lock_ends_after_ten_minutes_unless_a_request_uses_it(locks):
         (b"b/in/a/", "", "deep", False),
     ],
 )
-def test_the_locks_that_allow_another_on_a_folder(locks, place, kind, new_kind, expected):
-    added(locks, place, kind)
+def test_the_locks_that_allow_another_on_a_folder(locks, full_path, kind, new_kind, expected):
+    added(locks, full_path, kind)
     new = signed(locks, b"b/in/", new_kind)
     assert locks.is_free_for(new, 0, is_folder=True) is expected
     assert locks.may_return(new, 0) is expected
@@ -105,10 +105,10 @@ def test_a_lock_from_before_a_restart_is_older_than_the_first_new_one(locks):
 
 def test_only_the_latest_ends_are_remembered(locks, monkeypatch):
     monkeypatch.setattr(module, "_ENDED_MAX", 2)
-    ended = [signed(locks, place) for place in (b"b/1/", b"b/2/", b"b/1/", b"b/3/")]
+    ended = [signed(locks, full_path) for full_path in (b"b/1/", b"b/2/", b"b/1/", b"b/3/")]
     for lock in ended:
         locks.end(lock)
-    assert [lock.place for lock in ended if locks.may_return(lock, 0)] == [b"b/2/"]
+    assert [lock.full_path for lock in ended if locks.may_return(lock, 0)] == [b"b/2/"]
 
 
 def test_a_shared_lock_outlasts_the_end_of_another(locks):
@@ -125,7 +125,7 @@ def test_a_full_table_takes_the_oldest_lock_of_the_account_that_has_most(locks, 
     assert [lock.key.id for lock in locks.covering(b"b/a/", 0)] == ["ann", "bob", "laptop", "pc"]
 
 
-def test_a_lock_that_has_timed_out_makes_room_for_the_next_on_its_place(locks, monkeypatch):
+def test_a_lock_that_has_timed_out_makes_room_for_the_next_on_its_full_path(locks, monkeypatch):
     kept = added(locks, b"b/1/", now_s=500)
     monkeypatch.setattr(module, "LOCKS_BYTES_MAX", 2 * kept.size)
     added(locks, b"b/2/", now_s=0)

@@ -89,10 +89,10 @@ def test_the_table_is_bounded_and_nobody_can_push_out_the_locks_of_others():
     try:
         for number in range(10_000):
             take(bob, number)
-            assert number > 2500 or locks.covering(oldest.place, 0)
+            assert number > 2500 or locks.covering(oldest.full_path, 0)
         assert tracemalloc.get_traced_memory()[0] < LOCKS_BYTES_MAX
     finally:
         tracemalloc.stop()
-    assert locks.covering(document.place, 0) == [document]
-    assert not locks.covering(oldest.place, 0) and locks.may_return(oldest, 0)
-    assert not locks.covering(document.place, LOCK_SECONDS_MAX)
+    assert locks.covering(document.full_path, 0) == [document]
+    assert not locks.covering(oldest.full_path, 0) and locks.may_return(oldest, 0)
+    assert not locks.covering(document.full_path, LOCK_SECONDS_MAX)
