@@ -8,8 +8,9 @@ A replica is asked once all of its puts have ended. A distant one is also asked 
 answers as soon as it has the last block, so a batch costs no further round trip. Correctness does
 not depend on that early request.
 
-A forwarded block usually has its quorum without its followers. They are asked only if it is late,
-as when this node's disk hangs after it has staged the block.
+On a slow uplink, a block is *forwarded*: it is sent to one replica, from which the others, its
+*followers*, fetch it (core/block/forwarding.py). It usually has its quorum without them. They are
+asked only if it is late, as when this node's disk hangs after it has staged the block.
 """
 
 from __future__ import annotations
@@ -102,14 +103,16 @@ class BatchCommit:
         A staged block that it does not confirm counts as a failure of that replica.
         """
         # A peer may never stage a forwarded block, so the early request must not wait for one.
+        # This node itself gets every block directly.
         stageable = [put for put in puts if not put.forwarded or node == self._cluster.node]
         in_transit = [put for put in stageable if not put.sends[node].done()]
         async with AsyncExitStack() as stack:
             if in_transit and self._is_distant(node):
+                # It is canceled at the end of this block if it has not been answered by then.
                 early = self._ask_early(node, stageable, in_transit)
                 await stack.enter_async_context(in_background(early))
             await asyncio.wait([put.sends[node] for put in puts])
-            staged = [put for put in puts if _is_only_staged(put, node)]
+            staged = _record_sends(node, puts)
             self._changed.set()
             failure: Exception = Unavailable("the blocks of a write did not arrive")
             try:
@@ -122,8 +125,12 @@ class BatchCommit:
                 put.votes.add_failure(node, failure)
 
     async def _ask_follower(self, node: NodeId, put: StagedPut) -> None:
-        """Count a follower's vote once it has fetched a block that still lacks its quorum."""
-        if put.has_quorum or put.forwarded is None or node in put.votes.failures:
+        """Count a follower's vote once a block that still lacks its quorum is durable there.
+
+        Any other answer is no vote, and no failure either: the follower may still fetch the block.
+        """
+        assert put.forwarded is not None
+        if put.has_quorum or node in put.votes.failures:
             return
         if await put.forwarded.has_fetched(node, COMMIT_SECONDS):
             put.votes.add_response(node, True)
@@ -153,18 +160,22 @@ class BatchCommit:
         self._changed.set()
 
 
-def _is_only_staged(put: StagedPut, node: NodeId) -> bool:
-    """Return whether a send that has ended needs a commit. If not, record the replica's vote."""
-    send = put.sends[node]
-    if node in put.votes.responses:
-        return False
-    error = (
-        Unavailable("a node stopped receiving a block") if send.cancelled() else send.exception()
-    )
-    if isinstance(error, Exception):
-        put.votes.add_failure(node, error)
-    elif send.result() == STAGED:
-        return True
-    elif send.result() != FOLLOWS:
-        put.votes.add_response(node, True)
-    return False
+def _record_sends(node: NodeId, puts: Sequence[StagedPut]) -> list[StagedPut]:
+    """Record the votes that a replica's ended sends imply, and return the puts that it has staged.
+
+    Those have no vote until they are committed. Nor does a block that the replica will fetch.
+    """
+    staged = []
+    for put in puts:
+        if node in put.votes.responses:  # The early request has committed it.
+            continue
+        send = put.sends[node]
+        if send.cancelled():
+            put.votes.add_failure(node, Unavailable("a node stopped receiving a block"))
+        elif isinstance(error := send.exception(), Exception):
+            put.votes.add_failure(node, error)
+        elif send.result() == STAGED:
+            staged.append(put)
+        elif send.result() != FOLLOWS:
+            put.votes.add_response(node, True)
+    return staged

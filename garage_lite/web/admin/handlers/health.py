@@ -137,15 +137,15 @@ async def list_problems(
 ) -> ListClusterTroublesResponse:
     """List the current problems of all nodes with their remedies, and the notices."""
     state = await cluster_state(context, ask_peers=True)
-    unsure = {
+    behind = {
         node
         for node, report in state.reports.items()
         if report.get("fetching") or report.get("comparing")
     }.union(state.silent)
     fetching = {node for node, report in state.reports.items() if report.get("fetching")}
-    following = {node for node, report in state.reports.items() if backlog_bytes(report)}
+    receiving = {node for node, report in state.reports.items() if backlog_bytes(report)}
     conditions = [problem for problem, _ in state.problems]
-    found = safety(context, conditions, unsure, fetching, following)
+    found = safety(context, conditions, behind, fetching, receiving)
     now, details = situation(context, found), bool(request.get("details"))
     current = context.layout.history.current
     return {

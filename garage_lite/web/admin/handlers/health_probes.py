@@ -282,50 +282,51 @@ def situation(context: AdminContext, found: Safety) -> Situation:
 def safety(
     context: AdminContext,
     problems: Sequence[HealthCondition] = (),
-    unsure: Collection[str] = (),
+    behind: Collection[str] = (),
     fetching: Collection[str] = (),
-    following: Collection[str] = (),
+    receiving: Collection[str] = (),
 ) -> Safety:
     """Return the fewest live copies of any rows or blocks, and whether reads and writes all work.
 
-    `unsure` are the hex ids of the nodes that lack blocks or may lack rows, and `fetching` those
-    that lack blocks. Those in `following` still fetch new uploads from another replica.
+    `behind`, `fetching` and `receiving` have the hex ids of nodes. `NodeStates` (redundancy.py)
+    explains them, and `live_copies` says how they lower the count.
     """
     lookup = context.layout.lookup
     current = context.layout.history.current
+    # A file needs its rows and its blocks, so the lower of their two settings protects it.
     copies = min(current.copies, current.data_copies)
-    if not lookup.ready or context.layout.is_removed:
+    if not lookup.ready or context.layout.is_removed:  # This node serves no request.
         return Safety(copies, 0, writable=False, readable=False)
     write_sets: list[NodeSet] = []
     read_sets: list[NodeSet | None] = []
     for partition in range(PARTITIONS):
-        for data in (False, True):
+        for data in (False, True):  # The replicas of its rows, then those of its blocks.
             write_sets += lookup.write_sets(partition, data=data)
             read_sets.append(lookup.read_set(partition, data=data))
 
-    states = _node_states(context, problems, unsure, fetching, following)
+    states = _node_states(context, problems, behind, fetching, receiving)
     least = min(
         live_copies(each, states.intact, states.behind, states.receiving) for each in write_sets
     )
     has_write_quorums = have_quorums(write_sets, states.accepting_writes)
     writable = not _refuses_writes(context, problems) and has_write_quorums
-    readable = (
-        # Such a problem is lost data that no other node supplies.
-        not any(problem.fails_reads for problem in problems)
-        and all(can_read(each, states) for each in read_sets)
-        # Every request reads its access key and its bucket, from a quorum of each active layout.
-        and have_quorums(lookup.catalog_read_sets(), states.up)
-        and can_read_forwarded_blocks(write_sets, states)
-    )
+
+    has_lost_data = any(problem.fails_reads for problem in problems)
+    # Every request reads its access key and its bucket, from a quorum of each active layout.
+    can_read_catalog = have_quorums(lookup.catalog_read_sets(), states.up)
+    can_read_files = all(can_read(each, states) for each in read_sets)
+    # A new block may so far be only on the write quorum, while the other replicas fetch it.
+    can_read_new_blocks = can_read_forwarded_blocks(write_sets, states)
+    readable = not has_lost_data and can_read_catalog and can_read_files and can_read_new_blocks
     return Safety(copies, least, writable, readable)
 
 
 def _node_states(
     context: AdminContext,
     problems: Sequence[HealthCondition],
-    unsure: Collection[str],
+    behind: Collection[str],
     fetching: Collection[str],
-    following: Collection[str],
+    receiving: Collection[str],
 ) -> NodeStates:
     """Sort the running nodes by what they can do. The arguments are those of `safety`."""
     up = quorum_nodes(context)
@@ -337,9 +338,9 @@ def _node_states(
         up=up,
         intact=up - running({each.node for each in problems if each.loses_copies}),
         accepting_writes=up - running({each.node for each in problems if each.fails_writes}),
-        behind=running(unsure) | {node for node in up if is_catching_up(context, node)},
+        behind=running(behind) | {node for node in up if is_catching_up(context, node)},
         fetching=running(fetching),
-        receiving=running(following),
+        receiving=running(receiving),
     )
 
 
