@@ -3,7 +3,8 @@
 An import replaces only what an import of the same source has written, unless the owner chose
 `overwrite` (replacing.py). Even then it keeps what a user has written or deleted since the import
 began. Every write is conditional on the version that this decision was based on, so a client's
-concurrent write is never lost.
+concurrent write is never lost. While versioning is suspended, an old null version counts as
+replaced too, because any write removes it.
 
 With `versions`, the source's delete markers are copied under the same rules. The import may then
 also remove a version that it wrote earlier and that is out of order or unreadable (plan.py). It

@@ -5,6 +5,9 @@ owner chose `overwrite` (replacing.py). Even then it keeps what a user has writt
 began. The write is conditional on the version that the decision was based on, and the report names
 each replaced file that had content.
 
+While versioning is suspended, any write removes the name's null version, even an old one. Unless
+the same source wrote that version, the import does so only with `overwrite`.
+
 A file's date goes into its metadata. The version itself gets the present time, so that lifecycle
 rules and retention treat it as an upload.
 """

@@ -52,7 +52,8 @@ def has_same_content(wanted: Entry, found: Entry) -> bool:
 def is_copy_of(wanted: Entry, found: Entry) -> bool:
     """Return whether `found` is what an import of `wanted` stores.
 
-    A time may have been rounded down to seconds, because a HEAD response has no finer ones.
+    A copy keeps its version's time, which tells versions with equal content apart. Either of the
+    two may have been rounded down to seconds, because a HEAD response has no finer times.
     """
     earlier, later = sorted((wanted.mtime_ms, found.mtime_ms))
     has_same_time = earlier in (later, later - later % 1000)
