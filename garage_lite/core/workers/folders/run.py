@@ -444,18 +444,18 @@ class Run:
         """
         record = self.record
         entries = [entry for entry in batch if entry.key not in attempts]
-        is_repeat = record.was_interrupted or self.waiting is not None
+        is_retry = record.was_interrupted or self.waiting is not None
         # `_hold_place` may have waited for so long that the bucket's settings are out of date.
         await self._catalog.confirmed_bucket(self._request.source)
         followers = self._following().followers() if record.fates else []
-        failures = await self.task.act(entries, is_repeat=is_repeat)
+        failures = await self.task.act(entries, is_retry=is_retry)
         if followers:
             outcomes = zip(entries, failures, strict=True)
             self._update_seen(followers, [entry for entry, failure in outcomes if failure is None])
 
         error: Failure | None = None
         for entry, failure in zip(entries, failures, strict=True):
-            must_exist = self._must_exist(entry, is_repeat=is_repeat)
+            must_exist = self._must_exist(entry, is_retry=is_retry)
             reaction = reaction_to(failure, record, must_exist=must_exist)
             if reaction is Reaction.RETRY:
                 error = error or failure
@@ -482,12 +482,12 @@ class Run:
             if following.belongs(follower, self.record.fates) or any(map(follower.covers, keys))
         )
 
-    def _must_exist(self, entry: Entry, *, is_repeat: bool) -> bool:
+    def _must_exist(self, entry: Entry, *, is_retry: bool) -> bool:
         """Return whether the report names a file that has disappeared.
 
         It does if the person named the file for a move or copy, unless this job may have moved it.
         """
-        if is_repeat or self.record.passes:
+        if is_retry or self.record.passes:
             return False
         return self._request.has_targets and self.task.is_named(entry.key)
 

@@ -12,13 +12,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
+from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.claims import Claims
 from garage_lite.core.workers.folders.places import Places
@@ -123,22 +124,22 @@ class FolderJobs:
         return None
 
     async def start(
-        self, record: Record, patience: float = 0, confirmed: Sequence[int] = ()
+        self, record: Record, patience: float = 0, confirmed: Moment | None = None
     ) -> None:
         """Start a draft. Its record is stored on return, unless the disk refuses that.
 
         Waits up to `patience` seconds for other jobs that are in its way. Raises OperationAborted,
-        TooBusy or Unavailable. `confirmed` has the time and timestamp of a job that it continues.
+        TooBusy or Unavailable.
+
+        The job covers the files that exist at its start, or at the earlier moment `confirmed`: the
+        start of a stopped job that it continues, or the time when a drive tested a condition.
         """
         storage = self.services.storage
         record.created_ms = storage.clock.now_ms()
         record.created_clock = await storage.tables.timestamps.next_durable()
-        if confirmed:
-            # Continuing is no new confirmation, so files written since the first job are kept. The
-            # values come from the client, and must not lie in the future.
-            confirmed_ms, confirmed_clock = confirmed
-            record.created_ms = min(record.created_ms, confirmed_ms)
-            record.created_clock = min(record.created_clock, confirmed_clock)
+        if confirmed is not None:  # A browser can send it, so it may lie in the future.
+            record.created_ms = min(record.created_ms, confirmed.date_ms)
+            record.created_clock = min(record.created_clock, confirmed.timestamp)
         for _ in range(int(patience / _POLL_SECONDS)):  # Jobs of other nodes signal no end.
             if self.hindrance(record.request) is None:
                 break

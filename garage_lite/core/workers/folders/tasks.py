@@ -201,10 +201,10 @@ class Task(ABC):
         """Raise what would keep an entry from being handled, and change nothing."""
 
     @abstractmethod
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
+    async def act(self, entries: Sequence[Entry], *, is_retry: bool) -> list[Failure | None]:
         """Handle entries, and return the failure of each, if any.
 
-        `is_repeat` says that an interrupted attempt may have handled them already.
+        `is_retry` says that an interrupted attempt may have handled them already.
         """
 
     async def check_room(self) -> None:
@@ -336,10 +336,10 @@ class Transfer(Task):
         freed_bytes = existing.size if removes_existing else 0
         return cost._replace(size=entry.size - freed_bytes)
 
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
+    async def act(self, entries: Sequence[Entry], *, is_retry: bool) -> list[Failure | None]:
         self.files.keeps = self._keeps
-        is_repeat = is_repeat or self._request.is_repeat
-        return await for_each(lambda entry: self._act(entry, is_repeat), entries)
+        may_be_copied = is_retry or self._request.is_repeat
+        return await for_each(lambda entry: self._act(entry, may_be_copied), entries)
 
     def _keeps(self, incoming: ObjectVersion, existing: ObjectVersion) -> bool:
         """Return whether the destination's file or delete marker stays in spite of `replace`.
@@ -353,10 +353,10 @@ class Transfer(Task):
         )
         return is_later and not _has_same_content(incoming, existing)
 
-    async def _act(self, entry: Entry, is_repeat: bool) -> None:
-        """Move or copy one file. A repeated attempt continues from an earlier attempt's copy."""
+    async def _act(self, entry: Entry, may_be_copied: bool) -> None:
+        """Move or copy one file. Continue from a copy that an earlier attempt or request made."""
         new_key = self._new_key(entry)
-        if not is_repeat:
+        if not may_be_copied:
             await self._transfer(entry, new_key, copied=None)
             return
         copied = await self._copied(entry.key, new_key)
@@ -416,7 +416,7 @@ class Deletion(Task):
         await self._authorize(Item(entry.key))
         return Cost()
 
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
+    async def act(self, entries: Sequence[Entry], *, is_retry: bool) -> list[Failure | None]:
         return [*await self.files.delete_older([each.key for each in entries], self._record)]
 
 
@@ -445,8 +445,9 @@ class Restoring(Task):
         assert selection is not None
         start = DeletedPosition(VersionListMarker(at.after, None))
         while True:
-            deleted, _, end = await self.files.selected_deleted(selection, prefix, start)
-            entries = [Entry(each.version.key, each.version.size, deleted=each) for each in deleted]
+            listed = await self.files.selected_deleted(selection, prefix, start)
+            entries = [Entry(e.version.key, e.version.size, deleted=e) for e in listed.found]
+            end = listed.next
             if end is None:
                 return Page(entries, Position(at.item + 1))
             ends_between_keys = end.deletion is None
@@ -463,7 +464,7 @@ class Restoring(Task):
         await files.authorize_copy(entry.key, None, files, entry.key, version_id=version_id)
         return Cost()
 
-    async def act(self, entries: Sequence[Entry], *, is_repeat: bool) -> list[Failure | None]:
+    async def act(self, entries: Sequence[Entry], *, is_retry: bool) -> list[Failure | None]:
         errors = await self.files.restore_found([each.deleted for each in entries if each.deleted])
         return [errors.get(each.key) for each in entries]
 

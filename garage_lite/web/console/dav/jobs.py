@@ -6,9 +6,10 @@ that has handled every file gets a 2xx, which Finder takes for complete success.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import Final
 
 from garage_lite.core.model.accounts import NODE_ADMIN
+from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.transfer import Reason
 from garage_lite.core.workers.folders.record import Record, Request, Stop
 from garage_lite.core.workers.folders.service import FolderJobs
@@ -20,13 +21,6 @@ from garage_lite.web.i18n import translate
 WAIT_SECONDS: Final = 20.0
 """davfs2 waits 30 seconds for a response, Windows 60, and Finder 90."""
 _STATUS_OF_STOP: Final = {Stop.QUOTA: 507, Stop.ERROR: 503, Stop.OVERRULED: 423}
-
-
-class Moment(NamedTuple):
-    """A time, by the wall clock and by the hybrid clock."""
-
-    date_ms: int
-    timestamp: int
 
 
 class Jobs:
@@ -61,7 +55,7 @@ class Jobs:
         await run.authorize()
         account = self.request.node.s3.catalog.account(run.record.owner)
         run.record.owner_name = account.name if account else NODE_ADMIN
-        await self.service.start(run.record, self.seconds_left, confirmed or ())
+        await self.service.start(run.record, self.seconds_left, confirmed)
         return run.record
 
     async def wait(self, record: Record) -> None:

@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.errors import PreconditionFailed, QuotaExceeded
 from garage_lite.core.limits import MIB
+from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.files import saving
 from garage_lite.core.store.files.principal import Principal
@@ -45,7 +46,7 @@ from garage_lite.web.console.dav.deleting import (
 )
 from garage_lite.web.console.dav.errors import DavError, not_transferred
 from garage_lite.web.console.dav.failed_uploads import SAVE_HAS_FAILED
-from garage_lite.web.console.dav.jobs import Jobs, Moment
+from garage_lite.web.console.dav.jobs import Jobs
 from garage_lite.web.console.dav.request import DavRequest, full_path_of
 from garage_lite.web.console.dav.target import Target
 from garage_lite.web.http.response import HttpResponse, has_left

@@ -28,6 +28,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.errors import DiskUnavailable, OperationAborted
+from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.effects import Comparison, Party, devices_at, party_of
 from garage_lite.core.store.files.following_rules import LOWERED, Fate, Plan
@@ -220,7 +221,7 @@ def _refusal(ctx: RequestContext, asked: Request) -> str | None:
 
 
 async def started(
-    ctx: RequestContext, asked: Request, patience: float = 0, confirmed: Sequence[int] = ()
+    ctx: RequestContext, asked: Request, patience: float = 0, confirmed: Moment | None = None
 ) -> Record:
     """Start a job, or return the user's active one that does the same.
 
@@ -257,7 +258,7 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
     is_pair = isinstance(confirmed, list) and [*map(type, confirmed)] == [int, int]
     if confirmed and not (is_pair and min(confirmed) > 0 and asked.replace):
         raise _invalid(ctx, "confirmed")
-    record = await started(ctx, asked, confirmed=confirmed)
+    record = await started(ctx, asked, confirmed=Moment(*confirmed) if confirmed else None)
     return as_json({"job": _job_json(ctx, await folder_jobs(ctx), record)})
 
 

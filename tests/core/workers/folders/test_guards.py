@@ -12,6 +12,7 @@ from garage_lite.core.errors import AccessDenied, DiskUnavailable, OperationAbor
 from garage_lite.core.model.access_keys import DEVICE
 from garage_lite.core.model.accounts import CREATOR, Level
 from garage_lite.core.model.buckets import Permission, Versioning
+from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.following_rules import Fate
 from garage_lite.core.store.files.selection import Selection
@@ -372,7 +373,7 @@ async def test_a_file_that_leaves_its_folder_meanwhile_is_neither_counted_nor_re
 
 @simulated
 async def test_a_lost_right_stops_a_job_even_if_another_file_needs_a_retry(h):
-    async def fail_once(entries, is_repeat):
+    async def fail_once(entries, is_retry):
         del task.act
         return [AccessDenied(), DiskUnavailable()]
 
@@ -412,7 +413,7 @@ async def test_a_job_waits_for_its_place_only_as_long_as_it_is_taken(h):
 async def test_a_confirmation_from_the_future_covers_no_later_file(h):
     job = h.jobs.draft(h.request("delete", "a/")).record
     around_next(h.catalog, "ensure_fresh", before=partial(h.put, "a/later"))
-    await h.jobs.start(job, confirmed=[2**60, 2**60])
+    await h.jobs.start(job, confirmed=Moment(2**60, 2**60))
     assert problems(await h.ended(job)) == {"a/later": "newer"}
 
 
@@ -550,7 +551,7 @@ async def test_a_repeated_step_recognizes_only_the_copies_made_since_the_start(
     await asyncio.sleep(2)
     go_on.set()
     entries = [tasks.Entry(b"a/copied", 8), tasks.Entry(b"a/older", 7)]
-    copied, older = await task.act(entries, is_repeat=True)
+    copied, older = await task.act(entries, is_retry=True)
     assert (copied, older.reason) == (None, "exists")
 
 

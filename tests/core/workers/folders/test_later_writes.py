@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.restore_checks import RestorePoint
@@ -54,7 +55,7 @@ async def test_continuing_a_stopped_move_is_no_new_confirmation(h):
     await h.put("b/3")
     await h.node.objects.delete(h.bucket, b"b/4")
     rest = h.jobs.draft(job.request).record
-    await h.jobs.start(rest, confirmed=_rest(job)["confirmed"])
+    await h.jobs.start(rest, confirmed=Moment(*_rest(job)["confirmed"]))
     assert problems(await h.ended(rest)) == {"a/3": "newer", "a/4": "newer"}
     assert (await h.files())["b/5"] == "a/5"
 
