@@ -134,25 +134,32 @@ class StoppedRenames:
         """Whether an unanswered note has ever been dropped for lack of room."""
         return _OVERFLOWED in self.notes
 
-    async def continues(self, old: bytes, new: bytes, holder_id: str = "") -> bool:
+    async def continues(
+        self, old: bytes, new: bytes, holder_id: str = "", *, given_us: int = 0
+    ) -> bool:
         """Return whether `new` holds nothing but the other part of the folder `old`.
 
-        Moving `old` to `new` then finishes a stopped rename, or takes one back.
+        Moving `old` to `new` then finishes a stopped rename, or takes one back. A note does not
+        apply to a grant that was given or changed after it, at `given_us`.
         """
         forwards = note_digest(self._bucket, old, new, holder_id)
-        if await self._is_note_valid(forwards, new, is_old_folder=False):
+        if await self._is_note_valid(forwards, new, given_us, is_old_folder=False):
             return True
         backwards = note_digest(self._bucket, new, old, holder_id)
-        return await self._is_note_valid(backwards, new, is_old_folder=True)
+        return await self._is_note_valid(backwards, new, given_us, is_old_folder=True)
 
-    async def _is_note_valid(self, digest: str, folder: bytes, *, is_old_folder: bool) -> bool:
-        """Return whether a note exists, and one of its two folders has got no other files since.
+    async def _is_note_valid(
+        self, digest: str, folder: bytes, given_us: int, *, is_old_folder: bool
+    ) -> bool:
+        """Return whether a note applies, and one of its two folders has got no other files since.
 
         If the folder has, the note is added to `outdated`.
         """
         if digest not in self.notes:
             return False
         stopped_us = self.notes[digest].timestamp_us
+        if given_us > stopped_us:
+            return False
         if (folder, stopped_us) not in self._scans:
             self._scans[folder, stopped_us] = await self._holds_only_its_part(
                 folder, stopped_us, is_old_folder=is_old_folder

@@ -26,7 +26,7 @@ A *rename* is a move within one bucket. following_rules.py has the decisions tha
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -91,10 +91,8 @@ class _RenamedFolder(NamedTuple):
     new: bytes
     holder_id: str = ""
     """The id of the account or the link. A selected folder has none."""
-
-    @classmethod
-    def of(cls, follower: Follower) -> _RenamedFolder:
-        return cls(follower.old.encode(), follower.new.encode(), follower.holder.id)
+    given_us: int = 0
+    """The timestamp of a grant's level."""
 
     def backwards(self) -> _RenamedFolder:
         return self._replace(old=self.new, new=self.old)
@@ -110,10 +108,10 @@ class Following:
         target: BucketId,
         chosen: Selection,
         member: str | None,
-        seen: Seen | None = None,
+        seen: Seen,
     ) -> None:
         """`member` is the id of the moving account, or None if an administrator moves. `seen` is
-        the last result of `as_seen`, which the job's record keeps."""
+        the last result of `as_seen` or `see`, which the job's record keeps."""
         self._sharing = sharing
         self._catalog = sharing.catalog
         self._node = sharing.node.hex()[:16]
@@ -122,7 +120,7 @@ class Following:
         self._is_rename = source == target
         self._chosen = chosen
         self._member = member
-        self._seen = seen
+        self.seen = seen
 
     def followers(self) -> list[Follower]:
         """Return the grants and links at and below the selected files and folders."""
@@ -143,18 +141,46 @@ class Following:
             add_if_selected(link, link.key)
         return followers
 
+    # --- which of them are meant for the moved files
+
     def as_seen(self, followers: Iterable[Follower]) -> Seen:
         """Return the record that these followers, as they were read, belong to the move."""
         return {follower.name: self._timestamp(follower) for follower in followers}
 
-    def belongs(self, follower: Follower, fates: Mapping[str, str]) -> bool:
-        """Return whether a follower is known to be meant for the moved files."""
+    async def see(
+        self, keys: Sequence[bytes], fates: Mapping[str, str], is_confirmed: _NameTest
+    ) -> Seen:
+        """Return the followers that belong to the move, just before it moves these keys.
+
+        One that was given during the move joins them if it covers one of the keys, and either no
+        file has reached its new name yet, or a confirmed file is still under its old name.
+        `is_confirmed` tells whether a key still has a file from before the job was confirmed.
+        """
+        is_confirmed = _cached(is_confirmed)
+        has_arrived = _cached(partial(self._exists, self._target, with_deleted=True))
+
+        async def joins(follower: Follower) -> bool:
+            covered = [key for key in keys if follower.covers(key)]
+            if not covered:
+                return False
+            if not await has_arrived(follower.new.encode()):
+                return True
+            # Some files have left. While a confirmed one is here, it is still the same folder.
+            for key in covered:
+                if await is_confirmed(key):
+                    return True
+            return False
+
+        followers = self.followers()  # They must be read before the files are.
+        return self.as_seen([e for e in followers if self._belongs(e, fates) or await joins(e)])
+
+    def _belongs(self, follower: Follower, fates: Mapping[str, str]) -> bool:
         is_moving = False
         if isinstance(follower.holder, Account):
             move = GrantMove(self._source, follower.old, follower.new)
             is_moving = move in moves_of(follower.holder, self._node)
         timestamp = self._timestamp(follower)
-        return belongs_to_move(follower.name, timestamp, fates, self._seen, is_moving=is_moving)
+        return belongs_to_move(follower, timestamp, fates, self.seen, is_moving=is_moving)
 
     def _timestamp(self, follower: Follower) -> int:
         if isinstance(follower.holder, Account):
@@ -187,7 +213,7 @@ class Following:
         plan.is_continued = unmerged.issuperset(map(self._digest, self._selected_folders()))
 
         async def opens_unrelated_files(follower: Follower) -> bool:
-            folder = _RenamedFolder.of(follower)
+            folder = self._folder_of(follower)
             if self._digest(folder) in unmerged:
                 return False
             return widens_access(follower, self._source) and await meets_files(folder)
@@ -223,7 +249,9 @@ class Following:
         digests = []
         for folder in self._renamed_folders():
             is_free = not await meets_files(folder)
-            if is_free or await stopped.continues(folder.old, folder.new, folder.holder_id):
+            if is_free or await stopped.continues(
+                folder.old, folder.new, folder.holder_id, given_us=folder.given_us
+            ):
                 digests.append(self._digest(folder))
         return digests
 
@@ -275,7 +303,7 @@ class Following:
 
         A member's job repeats this for each page of files, because the member's rights can change.
         """
-        grants = [each for each in self.followers() if each.is_grant and self.belongs(each, fates)]
+        grants = [each for each in self.followers() if each.is_grant and self._belongs(each, fates)]
         following = [grant for grant in grants if fates.get(grant.name) == Fate.FOLLOWS]
         limits = self._limits(following)
         unlimited = [grant for grant in following if not limits.affect(grant)]
@@ -320,7 +348,7 @@ class Following:
         self, followers: list[Follower], planned: Mapping[str, str], limits: Limits
     ) -> dict[Follower, Fate]:
         """Return the fates of the present followers, some of which may be newer than the plan."""
-        belonging = [each for each in followers if self.belongs(each, planned)]
+        belonging = [each for each in followers if self._belongs(each, planned)]
         following = [each for each in belonging if planned.get(each.name) == Fate.FOLLOWS]
         unplanned = [each for each in belonging if each.name not in planned]
         # The newer ones get only the room that the planned ones leave.
@@ -379,7 +407,7 @@ class Following:
 
         def with_outcomes(grants: list[Follower], account: Account, stamp: int) -> Account:
             # This step may have hung since it read the grants, so each is checked as it is now.
-            grants = [e for e in grants if self.belongs(replace(e, holder=account), fates)]
+            grants = [e for e in grants if self._belongs(replace(e, holder=account), fates)]
             account = with_moves(account, self._node, self._other_moves(account), stamp)
             for grant in grants:
                 if outcomes[grant] is Fate.ENDS:
@@ -412,9 +440,13 @@ class Following:
         return digests
 
     async def split(self, unmerged: Collection[str]) -> list[str]:
-        """Return the digests of `Plan.unmerged` whose folders now have files under both names."""
+        """Return the digests of `Plan.unmerged` whose folders now have files under both names.
+
+        A follower that the job has not seen gets none, so that a second run asks about it.
+        """
         has_files = _cached(partial(self._exists, self._source, with_deleted=True))
-        candidates = set(unmerged)
+        unseen = [e for e in self.followers() if self.seen.get(e.name) != self._timestamp(e)]
+        candidates = set(unmerged) - {self._digest(self._folder_of(each)) for each in unseen}
         digests = []
         for folder in list(self._renamed_folders()):
             digest = self._digest(folder)
@@ -442,7 +474,12 @@ class Following:
         yield from self._selected_folders()
         for follower in self.followers():
             if follower.shows_folder:
-                yield _RenamedFolder.of(follower)
+                yield self._folder_of(follower)
+
+    def _folder_of(self, follower: Follower) -> _RenamedFolder:
+        old = follower.old.encode()
+        new = follower.new.encode()
+        return _RenamedFolder(old, new, follower.holder.id, self._timestamp(follower))
 
     def _digest(self, folder: _RenamedFolder) -> str:
         return note_digest(self._source, folder.old, folder.new, folder.holder_id)

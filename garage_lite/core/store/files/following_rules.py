@@ -181,27 +181,31 @@ def unstorable_grants(
 # --- at every step
 
 Seen = dict[str, int]
-"""The followers that a job has seen together with their files, by name. For a grant, the value is
-the timestamp that its level had then. A link is never changed, so its value is always 0."""
+"""The followers that a job has seen before their files left, by name. For a grant, the value is the
+timestamp that its level had then. A link is never changed, so its value is always 0."""
 
 
 def belongs_to_move(
-    name: str, timestamp: int, planned: Container[str], seen: Seen | None, *, is_moving: bool
+    follower: Follower, timestamp: int, planned: Container[str], seen: Seen, *, is_moving: bool
 ) -> bool:
     """Return whether a follower was given for the moved files, and not for a later folder.
 
     Once the files have left, anyone can make and share a new folder with the old name, while the
-    job hangs or its node is down. So a follower counts only if the job has `seen` it: in its plan,
-    or just before it moved one of that follower's confirmed files.
+    job hangs or its node is down. So the job must have `seen` a follower before its files left:
+    when it made the plan, or later in `Following.see`. A grant with another `timestamp` may have
+    been revoked and given again, so it has not been seen.
 
-    A grant with another timestamp may have been revoked and given again, unless it still
-    `is_moving`, which giving it again would have ended.
+    Two other facts prove the same, also for a job of an older version, which has recorded nothing:
+
+    - A grant `is_moving` if this job has opened the new name to it (`Following.begin`). A change
+      of its level keeps that state, and giving it again after a revocation does not.
+    - A link that is `planned` is still the same link, because a revoked one never returns.
     """
-    if is_moving:
+    if seen.get(follower.name) == timestamp:
         return True
-    if seen is None:  # An older version has planned this job.
-        return name in planned
-    return seen.get(name) == timestamp
+    if follower.is_grant:
+        return is_moving
+    return follower.name in planned
 
 
 class Limits(NamedTuple):

@@ -176,7 +176,7 @@ class Record(Confirmation):
     """See `Plan.unmerged`."""
     left: list[int] = field(default_factory=list)
     """The selection's items that still had files when a move stopped."""
-    seen: dict[str, int] | None = None
+    seen: dict[str, int] = field(default_factory=dict)
     """The grants and links that are meant for the moved files (`belongs_to_move`)."""
     key_account: str = ""
     """The account of the key that asked, if a key did. It comes from the catalog."""

@@ -402,20 +402,16 @@ class Run:
             ) from error
 
     async def _has_confirmed_files(self) -> bool:
-        """Return whether the old names still have any of the files that were meant to move."""
+        """Return whether the old names have anything that was stored before the person agreed."""
         at = Position()
         while at.item < len(self._request.chosen.items):
             page = await self._step(partial(self.task.page, at))
-            if any(map(self._is_confirmed, page.entries)):
-                return True
+            for entry in page.entries:
+                # A file that was selected by its name has no date if it no longer exists.
+                if entry.mtime_ms and not self.task.is_later(entry.mtime_ms):
+                    return True
             at = page.next
         return False
-
-    def _is_confirmed(self, entry: Entry) -> bool:
-        """Return whether the node stored a file before the person agreed to the job."""
-        if not entry.mtime_ms:  # A file that was selected by its name no longer exists.
-            return False
-        return not self.task.is_later(entry.mtime_ms)
 
     async def _handle_page(self) -> None:
         """Handle the next page batch by batch, count its files, and advance the position."""
@@ -445,13 +441,11 @@ class Run:
         record = self.record
         entries = [entry for entry in batch if entry.key not in attempts]
         is_retry = record.was_interrupted or self.waiting is not None
+        if record.fates:  # Only a move has a plan.
+            await self._update_seen(entries)
         # `_hold_place` may have waited for so long that the bucket's settings are out of date.
         await self._catalog.confirmed_bucket(self._request.source)
-        followers = self._following().followers() if record.fates else []
         failures = await self.task.act(entries, is_retry=is_retry)
-        if followers:
-            outcomes = zip(entries, failures, strict=True)
-            self._update_seen(followers, [entry for entry, failure in outcomes if failure is None])
 
         error: Failure | None = None
         for entry, failure in zip(entries, failures, strict=True):
@@ -468,19 +462,20 @@ class Run:
         if error is not None:
             raise error
 
-    def _update_seen(self, followers: list[Follower], moved: list[Entry]) -> None:
-        """Let the grants and links that were given during a move belong to it, if that is proven.
+    async def _update_seen(self, entries: Sequence[Entry]) -> None:
+        """Record which grants and links belong to a move, before these entries leave."""
+        record = self.record
+        keys = [entry.key for entry in entries]
+        seen = await self._following().see(keys, record.fates, self._is_confirmed_file)
+        if seen != record.seen:
+            record.seen = seen
+            await self.job.checkpoint()  # After a restart, the files that prove it have left.
 
-        `followers` were read before the `moved` files left. If one of them covers a confirmed file
-        among those, it was given while its folder was still the one that the job moves.
-        """
-        following = self._following()
-        keys = [entry.key for entry in moved if self._is_confirmed(entry)]
-        self.record.seen = following.as_seen(
-            follower
-            for follower in followers
-            if following.belongs(follower, self.record.fates) or any(map(follower.covers, keys))
-        )
+    async def _is_confirmed_file(self, key: bytes) -> bool:
+        """Return whether a key has a file that got its name before the person agreed to the job."""
+        store = self._services.store
+        (version,) = await store.objects.heads(self._request.source, [key])
+        return version is not None and not self.record.is_before(version, store.clock)
 
     def _must_exist(self, entry: Entry, *, is_retry: bool) -> bool:
         """Return whether the report names a file that has disappeared.

@@ -221,7 +221,7 @@ class FolderJobs:
         """Store a record if its job has advanced, so that the disk can sleep while a job waits."""
         progress = (record.phase, record.passes, record.position, record.done.keys)
         was_clock_set_back = bool(record.behind_ms)
-        mark = (progress, record.stop, was_clock_set_back)
+        mark = (progress, record.stop, was_clock_set_back, record.seen)
         await self._store.save(record.id, record, mark)
 
     async def _finish(self, run: Run, state: JobState, error: str | None) -> None:
@@ -239,7 +239,7 @@ class FolderJobs:
         log.info("%s: %s: %s", run.job.name, run.progress(), record.stop or state)
         # Only a job that can resume needs its plan for grants and links.
         record.fates = {}
-        record.seen = None
+        record.seen = {}
         record.unmerged = []
         try:
             await self._store.finish(record.id, replace(record, state=state))

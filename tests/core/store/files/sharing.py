@@ -60,10 +60,10 @@ def selection(names):
     return Selection(tuple(Item(old.encode(), new.encode()) for old, new in names.items()))
 
 
-def following(h, chosen, *, by=None, to=None, seen=None):
+def following(h, chosen, *, by=None, to=None):
     member = h.account(by).id if by else None
     target = (to or h.bucket).id
-    return Following(h.jobs.services.sharing, h.bucket.id, target, chosen, member, seen)
+    return Following(h.jobs.services.sharing, h.bucket.id, target, chosen, member, seen={})
 
 
 def settings_of(h):

@@ -139,20 +139,24 @@ def test_a_follower_is_blocked_unless_the_member_has_all_its_actions(actions, al
 
 
 @pytest.mark.parametrize(
-    ("planned", "seen", "is_moving", "belongs"),
+    ("is_planned", "seen_at", "is_moving", "grant_belongs", "link_belongs"),
     [
-        pytest.param({"ann"}, {"ann": 5}, False, True, id="planned"),
-        pytest.param(set(), {"ann": 5}, False, True, id="seen during the move"),
-        pytest.param(set(), {}, False, False, id="never seen"),
-        pytest.param({"ann"}, {"ann": 4}, False, False, id="given again"),
-        pytest.param({"ann"}, {}, False, False, id="revoked during a batch and given again"),
-        pytest.param({"ann"}, {"ann": 4}, True, True, id="only its level has changed"),
-        pytest.param({"ann"}, None, False, True, id="planned by an older version"),
-        pytest.param(set(), None, False, False, id="not planned by an older version"),
+        pytest.param(True, 5, False, True, True, id="planned"),
+        pytest.param(False, 5, False, True, True, id="seen during the move"),
+        pytest.param(False, None, False, False, False, id="never seen"),
+        pytest.param(True, 4, False, False, True, id="given again"),
+        pytest.param(True, 4, True, True, True, id="only its level has changed"),
+        pytest.param(True, None, False, False, True, id="planned by an older version"),
+        pytest.param(True, None, True, True, True, id="begun by an older version"),
     ],
 )
-def test_which_followers_belong_to_a_move(planned, seen, is_moving, belongs):
-    assert rules.belongs_to_move("ann", 5, planned, seen, is_moving=is_moving) is belongs
+def test_which_followers_belong_to_a_move(
+    is_planned, seen_at, is_moving, grant_belongs, link_belongs
+):
+    for follower, expected in ((GRANT, grant_belongs), (FOLDER_LINK, link_belongs)):
+        planned = {follower.name} if is_planned else set()
+        seen = {} if seen_at is None else {follower.name: seen_at}
+        assert rules.belongs_to_move(follower, 5, planned, seen, is_moving=is_moving) is expected
 
 
 @pytest.mark.parametrize(

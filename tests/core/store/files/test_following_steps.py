@@ -23,7 +23,9 @@ OLD_TO_NEW = selection({"Old/": "New/"})
 
 async def begun(h, move, choice=None):
     """Plan and begin a move, and return its stored plan."""
-    fates = (await move.plan(choice, stopped_renames(h))).pack()
+    plan = await move.plan(choice, stopped_renames(h))
+    move.seen = move.as_seen(plan.fates)
+    fates = plan.pack()
     await move.begin(fates)
     return fates
 
@@ -200,7 +202,7 @@ async def test_a_link_that_is_created_during_the_move(h, obstacle, key):
     move = following(h, OLD_TO_NEW, to=to)
     fates = await begun(h, move)
     await h.share("later", "Old/")
-    move = following(h, OLD_TO_NEW, to=to, seen=move.as_seen(move.followers()))
+    move.seen = move.as_seen(move.followers())
     h.links.can_move = Mock(return_value=obstacle != "no room")
     await move.finish(fates, is_complete=True)
     assert h.link("later").key == key
@@ -218,7 +220,7 @@ async def test_later_links_get_only_the_room_that_the_planned_ones_leave(h, choi
     fates |= {each.name: choice for each in move.followers() if not each.is_grant}
     for number in range(40):
         await h.share(f"later {number}", "Old/")
-    move = following(h, selection({"Old/": long_name}), seen=move.as_seen(move.followers()))
+    move.seen = move.as_seen(move.followers())
 
     await move.finish(fates, is_complete=True)
     assert h.grants("ann") == {long_name: "read"}

@@ -8,7 +8,7 @@ import pytest
 from garage_lite.core.model.accounts import Level
 from garage_lite.core.store.files.following import Following
 from garage_lite.core.store.files.following_rules import Fate
-from garage_lite.core.store.files.transfer import NotTransferred, Reason
+from garage_lite.core.store.files.service import Files
 from garage_lite.core.workers.folders.claims import LAPSE_MS
 from tests.core.workers.folders.household import Household, simulated
 from tests.core.workers.folders.steps import after_power_cut, around_next, resume
@@ -179,25 +179,55 @@ async def test_only_what_is_shared_before_its_files_leave_follows_them(h):
 
 
 @simulated
-async def test_a_file_that_fails_to_move_proves_nothing_about_a_later_grant(h):
-    await h.put("Old/a/1", "Old/b/1", "Old/c/1", "Old/c/2")
+async def test_what_is_made_and_shared_during_a_move_follows_it(h):
+    await h.put("Old/a", "Old/b", "Old/c")
     job, go_on = await h.paused("move", "Old/", "New/")
-    await h.put("New/c/private")
-    for key in (b"Old/c/1", b"Old/c/2"):
-        h.jobs.run_of(job).task.act = refusing(h.jobs.run_of(job).task.act, key)
-    await h.give("cat", "Old/c/")
+    await h.put("Old/later/1")
+    await h.give("cat", "Old/later/")
+    await h.share("token", "Old/later/1", "file")
     go_on.set()
     await h.ended(job)
-    assert h.grants("cat") == {"Old/c/": "read"}
+    assert (h.grants("cat"), h.link("token").key) == ({"New/later/": "read"}, "New/later/1")
 
 
-def refusing(act, key):
-    async def act_or_refuse(entries, **options):
-        if entries[0].key == key:
-            return [NotTransferred(Reason.GONE)]
-        return await act(entries, **options)
+@pytest.mark.parametrize("left", ["a deleted file", "a rewritten file", "a file renamed into it"])
+@simulated
+async def test_only_a_confirmed_file_proves_that_the_folder_is_the_same(h, left):
+    await h.put("Old/1", "Old/2", "Old/3", "Inbox/x")
+    job, go_on = await h.paused("move", "Old/", "New/")
+    for key in (b"Old/2", b"Old/3"):
+        await h.node.objects.delete(h.bucket, key)
+    if left == "a rewritten file":
+        await h.put("Old/3")
+    elif left == "a file renamed into it":
+        files = Files(h.jobs.services.store, h.principal(None), h.bucket)
+        await files.move(b"Inbox/x", files, b"Old/x", replace=False)
+    await h.give("cat", "Old/")
+    await h.share("token", "Old/")
+    go_on.set()
+    await h.ended(job)
+    assert (h.grants("cat"), h.link("token").key) == ({"Old/": "read"}, "Old/")
 
-    return act_or_refuse
+
+@pytest.mark.parametrize("when", ["before the job ends", "after the job ends"])
+@simulated
+async def test_a_second_run_asks_about_a_grant_that_was_given_again(h, when):
+    job, go_on = await paused_move(h)
+
+    async def give_again():
+        await h.revoke("ann", "New/")
+        await h.revoke("ann", "Old/")
+        await h.give("ann", "Old/")
+
+    await h.jobs.cancel(job)
+    if when == "before the job ends":
+        await give_again()
+    go_on.set()
+    await h.ended(job)
+    if when == "after the job ends":
+        await give_again()
+    assert (await h.run("move", "Old/", "New/")).stop == "undecided"
+    assert h.grants("ann") == {"Old/": "read"}
 
 
 @simulated
@@ -206,9 +236,17 @@ async def test_a_restart_forgets_no_grant_that_belongs_to_the_move(h):
     await h.give("ann", "Old/a/", Level.WRITE)
     job, go_on = await h.paused("move", "Old/", "New/")
     await h.give("dan", "Old/c/")
-    around_next(h.jobs.run_of(job), "_enter", after=asyncio.Event().wait)
+    task = h.jobs.run_of(job).task
+    act = task.act
+
+    async def hang_at_last_file(entries, **options):
+        if entries[0].key == b"Old/d/1":
+            await asyncio.Event().wait()
+        return await act(entries, **options)
+
+    task.act = hang_at_last_file
     go_on.set()
-    await asyncio.sleep(10)
+    await asyncio.sleep(3)  # That is too short for the job's periodic checkpoint.
     await h.give("ann", "Old/a/", Level.READ)
     async with after_power_cut(h) as restarted:
         await resume(restarted)
