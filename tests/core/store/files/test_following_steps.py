@@ -241,6 +241,29 @@ async def test_a_file_with_a_longer_name_does_not_hold_a_link_back(h):
     assert h.link("link").key == "b"
 
 
+@pytest.mark.parametrize(
+    ("arrived", "key", "is_confirmed", "joins"),
+    [
+        pytest.param(None, b"Old/a/2", False, True, id="nothing has moved"),
+        pytest.param(None, b"Old/b", True, False, id="none of its files is about to move"),
+        pytest.param("file", b"Old/a/2", True, True, id="a confirmed file is left"),
+        pytest.param("file", b"Old/a/2", False, False, id="only a later file is left"),
+        pytest.param("deleted", b"Old/a/2", False, False, id="a deleted file has moved"),
+    ],
+)
+@simulated
+async def test_when_a_later_grant_joins_a_move(h, arrived, key, is_confirmed, joins):
+    move = following(h, OLD_TO_NEW)
+    fates = await begun(h, move)
+    if arrived == "file":
+        await h.put("New/a/1")
+    elif arrived == "deleted":
+        await put_in_bin(h, "New/a/1")
+    await grant(h, "ann", "Old/a/")
+    seen = await move.see([key], fates, AsyncMock(return_value=is_confirmed))
+    assert list(seen) == ([f"{h.account('ann').id}/Old/a/"] if joins else [])
+
+
 # --- the second run
 
 
@@ -254,6 +277,7 @@ async def test_only_an_unmerged_folder_with_files_under_both_names_gets_a_note(h
     plan = await move.plan(None, stopped_renames(h))
     await h.put("New/moved/a")
     await put_in_bin(h, "New/split/b")
+    move.seen = move.as_seen(plan.fates)
     assert await move.split(plan.unmerged) == [
         note_digest(h.bucket.id, b"Old/split/", b"New/split/")
     ]
