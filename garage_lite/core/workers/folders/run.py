@@ -525,11 +525,14 @@ class Run:
         """Give the grants and links their final names, and return what became of each."""
         record = self.record
         assert self._claims is not None
-        if record.stop is not None and self._claims.is_overruled(record.id):
-            # A job that has stopped takes no step in which it would notice this. The other node has
-            # dealt with its grants, and the two names may no longer be parts of one folder.
-            record.fates = {UNPLANNED: Fate.STAYS}
-            record.unmerged = []
+        # A job that has stopped or handled its last file takes no step that would notice this.
+        if self._claims.is_overruled(record.id):
+            # The other node has ended the moves of its grants (`end_moves`). Moving them again
+            # could undo a revocation under the new name.
+            record.seen = {}
+            if record.stop is not None:  # The two names may no longer be parts of one folder.
+                record.fates = {UNPLANNED: Fate.STAYS}
+                record.unmerged = []
         return await self._following().finish(record.fates, is_complete=record.stop is None)
 
     async def _settle_overruled(self) -> None:

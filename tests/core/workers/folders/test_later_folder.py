@@ -205,7 +205,7 @@ async def test_only_a_confirmed_file_proves_that_the_folder_is_the_same(h, left)
     await h.give("cat", "Old/")
     await h.share("token", "Old/")
     go_on.set()
-    await h.ended(job)
+    assert (await h.ended(job)).stop is None
     assert (h.grants("cat"), h.link("token").key) == ({"Old/": "read"}, "Old/")
 
 
@@ -252,3 +252,41 @@ async def test_a_restart_forgets_no_grant_that_belongs_to_the_move(h):
         await resume(restarted)
         assert restarted.grants("ann") == {"New/a/": "read"}
         assert restarted.grants("dan") == {"New/c/": "read"}
+
+
+def test_an_overruled_move_undoes_no_revocation():
+    async def test(cluster):
+        job, may_end = await on(cluster, 0, move_all_files)
+        await asyncio.sleep(LAPSE_MS / 1000)
+        await on(cluster, 1, lambda h: h.run("copy", "New/", "Copy/", to=BUCKET))  # It overrules.
+        await on(cluster, 1, lambda h: h.revoke("ann", "New/"))
+        may_end.set()
+        await asyncio.sleep(10)
+        assert job.state == "finished"
+        assert await on(cluster, 1, lambda h: h.readable(h.principal("ann"))) == set()
+
+    run_on(test, round_trip=0.002)
+
+
+def test_a_canceled_and_overruled_move_undoes_no_decision_about_a_link():
+    async def cancel(h):
+        job, _ = await paused_move(h)
+        await h.jobs.cancel(job)
+
+    async def merge_without_link(h):
+        await h.put("New/private")
+        await h.run("move", "Old/", "New/", access=Fate.STAYS)
+
+    async def check(h):
+        await resume(h)
+        assert h.link("token").key == "Old/"
+
+    async def test(cluster):
+        await on(cluster, 0, cancel)
+        cluster.nodes[0].kill(power=True)
+        await asyncio.sleep(60)
+        await on(cluster, 1, merge_without_link)
+        await cluster.nodes[0].start()
+        await on(cluster, 0, check)
+
+    run_on(test, round_trip=0.002)
