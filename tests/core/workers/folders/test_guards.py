@@ -310,6 +310,15 @@ async def test_a_grant_that_is_given_during_a_move_follows(h):
     assert h.grants("ann") == {"b/": "read"}
 
 
+@pytest.mark.parametrize("words", ["copy a/ b/", "delete a/"])
+@simulated
+async def test_only_a_move_reports_on_grants(h, words):
+    await h.put("a/1")
+    await h.give("ann", "a/")
+    assert (await h.run(*words.split())).access == []
+    assert h.grants("ann") == {"a/": "read"}
+
+
 # --- starting and ending
 
 

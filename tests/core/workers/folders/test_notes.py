@@ -163,3 +163,18 @@ async def test_no_file_moves_without_a_note(h, monkeypatch):
     monkeypatch.setattr(SharedSettings, "change", refuse)
     assert (await h.run("move", "a/", "b/")).stop == "error"
     assert await h.keys() == ["a/1"]
+
+
+@simulated
+async def test_the_notes_of_a_stopped_rename_never_lapse(h):
+    await h.put("a/1", "a/2", "a/3")
+    await h.give("ann", "a/")
+    job, go_on = await h.paused("move", "a/", "b/")
+    await h.jobs.cancel(job)
+    go_on.set()
+    await h.ended(job)
+    before = stored(h)
+    h.clock.skew_us = 13 * HOUR_US
+    await notes(h, "copy", "c/", "d/").write(is_answered=True)
+    assert note_digest(h.bucket.id, b"a/", b"b/") in before
+    assert stored(h) == before

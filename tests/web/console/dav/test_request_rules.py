@@ -73,7 +73,9 @@ def test_an_unreadable_if_header(header):
     assert refusal_of(parse_if, header) == 400
 
 
-@pytest.mark.parametrize("header", ["< (token)", "(token) <", "(Not Not <a>)", "(not NOT [a])"])
+@pytest.mark.parametrize(
+    "header", ["< (token)", "a> (token)", "(token) <", "(Not Not <a>)", "(not NOT [a])", "(Not Not"]
+)
 def test_an_unclosed_url_or_a_double_negation_is_refused(header):
     assert refusal_of(parse_if, header) == 400
 
