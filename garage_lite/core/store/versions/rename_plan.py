@@ -102,8 +102,12 @@ class RenameRefused(Conflict):
         self.obstacle = obstacle
 
 
-class StaleRead(CallerError):
+class _Changed(CallerError):
     """A concurrent write has outdated what a rename has read. The rename handles this itself."""
+
+
+StaleRead: Final = _Changed
+"""The class keeps its released name, because an error's class name is its code between nodes."""
 
 
 RenameExtent = Literal["all", "undeleted", "current"]
