@@ -24,7 +24,7 @@ cluster-key list/rotate/import/give-up
 layout assign/remove/config/show/apply/revert/history/skip-dead-nodes
 bucket list/info/create/delete/alias/unalias/allow/deny/website/set-quotas
 bucket encryption/compatibility
-bucket versioning/empty
+bucket versioning/empty/expire-uploads
 bucket policy/public/block-public-access/object-acls
 bucket cleanup-incomplete-uploads/inspect-object/restore/restore-status/purge-writes
 bucket object-lock/max-retention/vault/grant-prefix/remove-preset

@@ -75,6 +75,7 @@ ELSEWHERE = {
     **dict.fromkeys(("bucket restore", "bucket restore-status"), "test_bucket_restore.py"),
     **dict.fromkeys(("import", "import-status"), "tests/services/transfer/importing"),
     "bucket purge-writes": "test_bucket_purge.py",
+    "bucket expire-uploads": "test_expire_uploads.py",
     "bucket max-retention": "test_vault_commands.py",
     "bucket compatibility": "tests/services/transfer/importing",
     "meta compact": "test_cluster_output.py",

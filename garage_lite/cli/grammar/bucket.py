@@ -232,6 +232,16 @@ COMMANDS: Final = (
         run="remote.bucket:cleanup_uploads",
     ),
     command(
+        "bucket expire-uploads",
+        "Show or set after how many days unfinished multipart uploads are aborted",
+        BUCKET,
+        value_option("--days", "N", "Abort each upload this many days after its start"),
+        flag("--off", "Stop that; rules for a prefix and all other actions remain"),
+        shows=True,
+        examples=("nextcloud --days 7",),
+        run="remote.uploads:expire_uploads",
+    ),
+    command(
         "bucket inspect-object",
         "Show how an object is stored",
         BUCKET,

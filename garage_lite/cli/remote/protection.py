@@ -81,7 +81,9 @@ async def max_retention(context: Context, api: Api) -> None:
 
 
 def _period(values: Values) -> dict[str, int]:
-    period = {unit: _count(values, unit) for unit in ("days", "years") if values[unit] is not None}
+    period = {
+        unit: parse_period(values, unit) for unit in ("days", "years") if values[unit] is not None
+    }
     if len(period) > 1:
         raise CommandFailed("Give either --days or --years, not both.")
     return period
@@ -106,7 +108,7 @@ async def vault(context: Context, api: Api) -> None:
     values = context.values
     body: CreateVaultRequest = {"globalAlias": values["bucket"], "mode": _mode(values)}
     if values["days"] is not None:
-        body["days"] = _count(values, "days")
+        body["days"] = parse_period(values, "days")
     if values["key"] is not None:
         body["accessKeyId"] = (await find_key(api, values["key"]))["accessKeyId"]
     _confirm(values, body["mode"])
@@ -157,7 +159,7 @@ async def _target(api: Api, values: Values) -> tuple[str, str]:
     return bucket["id"], (await find_key(api, values["key"]))["accessKeyId"]
 
 
-def _count(values: Values, unit: str) -> int:
+def parse_period(values: Values, unit: str) -> int:
     """Parse --days or --years, with or without the unit's letter, as in `30d`."""
     digits = values[unit].strip().removesuffix(unit[0])
     if not (digits.isascii() and digits.isdigit() and len(digits) < 10 and int(digits)):

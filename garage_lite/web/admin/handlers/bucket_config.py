@@ -14,7 +14,7 @@ from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.access.presets import grants_of, other_access
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.model.lifecycle import DAY_MS
+from garage_lite.core.model.lifecycle import DAY_MS, LifecycleDocument
 from garage_lite.core.model.object_lock.configuration import is_lock_enabled
 from garage_lite.core.model.setting_json import without_none
 from garage_lite.core.model.vault import former_locks, is_vault
@@ -65,6 +65,7 @@ UPDATED_MEMBERS: Final = {
     for setting in SETTINGS
     if setting.admin is AdminUse.UPDATE
 }
+_OTHER_FILTERS: Final = frozenset(("tags", "larger_than", "smaller_than"))
 
 
 def settings_json(bucket: Bucket) -> BucketSettings:
@@ -89,13 +90,30 @@ def _read(setting: BucketSetting, body: UpdateBucketRequestBody, bucket: Bucket)
     if setting is CORS:
         return read_rules(setting, body["corsRules"] or [])
     if setting is LIFECYCLE:
-        return read_rules(setting, body["lifecycleRules"] or [])
+        document: Any = read_rules(setting, body["lifecycleRules"] or [])
+        if document is not None:
+            _keep_old_forms(document, setting.value(bucket))
+        return document
     if setting is WEBSITE:
         return setting.checked(read_website(body["websiteAccess"] or {}, setting.value(bucket)))
     if setting is QUOTAS:
         quotas = body["quotas"] or {}
         return setting.checked([quotas.get("maxSize"), quotas.get("maxObjects")])
     return setting.checked(body.get(UPDATED_MEMBERS[setting]) or None)
+
+
+def _keep_old_forms(document: LifecycleDocument, before: LifecycleDocument | None) -> None:
+    """Keep S3's deprecated form of a prefix in the rules whose filter is unchanged.
+
+    GetBucketInfo shows such a prefix as a filter. A client that sends the rules back must not
+    change the form in which S3 returns them to the program that wrote them.
+    """
+    stored = before["rules"] if before else []
+    old_prefixes = {rule["id"]: rule["prefix"] for rule in stored if rule.get("old_form")}
+    for rule in document["rules"]:
+        has_only_prefix = "prefix" in rule and _OTHER_FILTERS.isdisjoint(rule)
+        if has_only_prefix and old_prefixes.get(rule["id"]) == rule["prefix"]:
+            rule["old_form"] = True
 
 
 def read_rules(setting: BucketSetting, rules: Sequence[object]) -> object:
