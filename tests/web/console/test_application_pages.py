@@ -57,3 +57,14 @@ def test_a_page_ends_with_what_it_was_checked_against(page):
     assert last.startswith("Checked against ")
     assert re.search(r"\d+\.\d+", last), "it names a version"
     assert re.search(r"\brun(ning)?\b", last), "it says what was run"
+
+
+def test_a_recipe_that_creates_a_bucket_expires_its_unfinished_uploads():
+    created = set()
+    for page in PAGES.glob("*.md"):
+        for block in re.findall(r"^```sh\n(.*?)^```$", page.read_text(), re.M | re.S):
+            for bucket, rest in re.findall(r"bucket create (\S+)\n(?=(.*))", block, re.S):
+                rule = f"garage-lite bucket expire-uploads {bucket} --days 7"
+                assert rule in rest.splitlines(), page.name
+                created.add(page.stem)
+    assert created >= {"docker-registry", "mastodon", "nextcloud", "peertube", "synapse"}
