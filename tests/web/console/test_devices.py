@@ -284,6 +284,10 @@ def test_a_drive_has_an_away_address_only_if_the_console_has_one(tmp_path):
         key = connect_drive(logged_in(box))
         assert (key["url"], key["reach"]) == ("https://box.example.org/dav/family/", "anywhere")
         assert key["others"] == [{"url": home["url"], "reach": "home"}]
+        member, _ = with_space(box, "zoe")
+        at_home = {"url": f"http://127.0.0.1:{box.admin_port}/dav/zoe-private/", "reach": "home"}
+        away = {"url": "https://box.example.org/dav/zoe-private/", "reach": "anywhere"}
+        assert connect_drive(member)["apps"] == away | {"others": [at_home]}
 
 
 def test_the_registry_file_is_public_and_sets_only_the_two_limits(node):

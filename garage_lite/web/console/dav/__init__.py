@@ -4,6 +4,7 @@ It is a front end of the file service, and is imported when the first drive conn
 
     service             routing, and sending responses
     errors              the status that each error has for each client
+    misplaced_writes    the message for a write at the top, which names the address for apps
     login               who may log in, and the challenges
     credentials         Basic and Digest credentials, and nonces
     request             one request: its names, its body, its conditions and its locks

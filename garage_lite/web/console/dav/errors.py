@@ -49,6 +49,17 @@ class DavError(Exception):
         self.code = code or HTTPStatus(status).phrase.replace(" ", "")
 
 
+class TopOfDrive(DavError):
+    """A request would change a whole bucket, or another name at the top of the drive."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            403,
+            "The top folders of a drive can't be deleted, renamed, copied or changed here."
+            " Work inside one, or use the console.",
+        )
+
+
 def not_transferred(reason: str, message: str = "") -> DavError:
     """Return the error for a file that was not moved, copied or deleted for this `Reason`."""
     text = message or translate("en", f"browser.problem_{reason}")
@@ -68,6 +79,12 @@ def _as_dav_error(error: Exception) -> DavError:
             status = _STATUS_OF_ERROR[error_type]
             break
     return DavError(status, s3_error.message, s3_error.code, error_headers(s3_error))
+
+
+def with_message(error: Exception, message: str) -> DavError:
+    """Return an error that has another message, but the same status and code."""
+    refusal = _as_dav_error(error)
+    return DavError(refusal.status, message, refusal.code, refusal.headers)
 
 
 def error_response(error: Exception, *, is_finder: bool) -> HttpResponse:

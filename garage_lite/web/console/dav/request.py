@@ -21,7 +21,7 @@ from garage_lite.web.console.dav.conditions import (
     condition_at_commit,
     stated_condition,
 )
-from garage_lite.web.console.dav.errors import DavError
+from garage_lite.web.console.dav.errors import DavError, TopOfDrive
 from garage_lite.web.console.dav.failed_uploads import FailedUploads
 from garage_lite.web.console.dav.if_header import StateList, StateTest, parse_if
 from garage_lite.web.console.dav.locks import Lock, Locks, signed_lock
@@ -37,7 +37,6 @@ DOCUMENT_BYTES_MAX: Final = 64 * KIB
 DAV: Final = "DAV: "
 """The start of the parsed names in WebDAV's namespace."""
 XML_TYPE: Final = ("Content-Type", "application/xml; charset=utf-8")
-_TOP: Final = "The top folders of a drive are buckets. Work inside one, or use the console."
 
 
 def is_finder(headers: Mapping[str, str]) -> bool:
@@ -129,7 +128,7 @@ class DavRequest:
     async def changeable(self, target: Target) -> Name:
         """Locate a name that is to be changed. Refuse a whole bucket, and the top of the drive."""
         if not target.path:
-            raise DavError(403, _TOP)
+            raise TopOfDrive
         return await self.locate(target)
 
     async def require_parent(self, name: Name, *, as_folder: bool = False) -> None:

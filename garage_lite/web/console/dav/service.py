@@ -26,6 +26,7 @@ from garage_lite.web.console.dav.errors import DavError, error_response
 from garage_lite.web.console.dav.failed_uploads import FailedUploads
 from garage_lite.web.console.dav.locks import Locks
 from garage_lite.web.console.dav.login import Logins, credentials_of, is_upload
+from garage_lite.web.console.dav.misplaced_writes import REFUSALS_OF_PLACE, explained
 from garage_lite.web.console.dav.request import DavRequest, is_finder
 from garage_lite.web.console.dav.target import Target
 from garage_lite.web.console.objects.download import SANDBOX
@@ -157,7 +158,13 @@ class Drive:
         with closing(DavRequest(node, self._locks, http, key, principal)) as dav_request:
             dav_request.challenged_uploads = self._challenged_uploads.of(_origin_of(request))
             dav_request.failed_uploads = self._failed_uploads
-            return await handler(dav_request)
+            try:
+                return await handler(dav_request)
+            except REFUSALS_OF_PLACE as error:
+                refusal = await explained(error, dav_request, self._console, request)
+                if refusal is None:
+                    raise
+                raise refusal from error
 
     def _remember_failed_upload(self, key_id: str, url: str) -> None:
         """Keep the old file after the node has failed a PUT at any step (failed_uploads.py).

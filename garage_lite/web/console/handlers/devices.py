@@ -6,7 +6,8 @@ POST /api/devices/lost     {"accessKeyId"}
 GET  /api/devices/disconnected   the deleted keys, as {"accessKeyId", "name", "created"}
 GET  /api/drives           what a drive of `account` can open, as [path, deletions can be undone]
 POST /api/drives           {"name", "account", "place"}: returns what CreateKey does
-GET  /api/drives/address   {"url", "reach", "others", "withoutBin"} for the drive's `key`
+GET  /api/drives/address   {"url", "reach", "others", "withoutBin", "isForApps"} for the drive's
+                           `key`. If apps need another address, "apps" is {"url", "reach", "others"}
 
 Without `account`, the device is the user's. The keys of the node's administrator have no account.
 """
@@ -21,7 +22,7 @@ from urllib.parse import quote
 from aiohttp import EMPTY_PAYLOAD, web
 
 from garage_lite.core.errors import KeyAlreadyExists
-from garage_lite.core.model.access.actions import DELETE_OBJECT, GET_OBJECT, PUT_OBJECT
+from garage_lite.core.model.access.actions import DELETE_OBJECT, PUT_OBJECT
 from garage_lite.core.model.access.parser import ARN
 from garage_lite.core.model.access.presets import device_policy
 from garage_lite.core.model.accounts import CREATOR
@@ -30,7 +31,7 @@ from garage_lite.core.store.catalog.names import key_id_start, typed_text
 from garage_lite.core.store.files.effects import devices_at
 from garage_lite.core.store.files.folder_names import checked_text
 from garage_lite.core.store.files.principal import Kind, Principal
-from garage_lite.core.store.files.rights import Rights, not_yours
+from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.tasks import yielding
@@ -44,6 +45,7 @@ from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.handlers.endpoints import console_endpoints, link_addresses
 from garage_lite.web.console.handlers.logins import end_other_logins
 from garage_lite.web.console.handlers.member_operations import call_as_member, require_key_allowance
+from garage_lite.web.console.state.app_folder import app_folder, is_public
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.console.state.rights import principal_of, require_own_key
 from garage_lite.web.s3.body.integrity import DeclaredBody
@@ -91,19 +93,13 @@ async def _folders(ctx: RequestContext, owner: str) -> dict[str, Files]:
     return found
 
 
-def _is_public(files: Files, folder: str) -> bool:
-    visitor = Principal(Kind.VISITOR, None)
-    rights = Rights(files.rights.catalog, files.rights.clock, visitor, files.bucket)
-    return rights.may(GET_OBJECT, f"{folder}photo.jpg".encode())
-
-
 async def _places(ctx: RequestContext, name: object) -> dict[str, Files]:
     """Return the private folders that a person can write and a policy can name."""
     return {
         path: files
         async for path, files in yielding((await _folders(ctx, _owner(ctx, name))).items(), 20)
         if files.rights.may(PUT_OBJECT, path.partition("/")[2].encode())
-        if not _WILDCARD.search(path) and not _is_public(files, path.partition("/")[2])
+        if not _WILDCARD.search(path) and not is_public(files.rights, path.partition("/")[2])
     }
 
 
@@ -124,7 +120,7 @@ async def connect(ctx: RequestContext) -> web.StreamResponse:
     files, (alias, _, parent) = places[path], path.partition("/")
     folder = (await files.folder_names().uploaded(parent, name)).folder
     ctx.audited["folder"], marker = f"{alias}/{folder}", checked_text(folder).encode()
-    if _is_public(files, folder):
+    if is_public(files.rights, folder):
         raise bad_request(ctx.t("devices.no_place"))
     listing, bucket = files.store.listing, files.bucket
     if not fields.get("reuse") and (
@@ -156,7 +152,7 @@ async def _drive_places(ctx: RequestContext, owner: str) -> dict[str, bool]:
     named = {
         path: is_safe[path]
         async for path, files in yielding(folders.items(), 20)
-        if not _WILDCARD.search(path) and not _is_public(files, path.partition("/")[2])
+        if not _WILDCARD.search(path) and not is_public(files.rights, path.partition("/")[2])
     }
     if not (owner and is_safe and (account := ctx.node.admin.catalog.account(owner))):
         return named
@@ -193,7 +189,8 @@ async def connect_drive(ctx: RequestContext) -> web.StreamResponse:
 
 
 async def show_drive_address(ctx: RequestContext) -> web.StreamResponse:
-    """The address of a key for one place leads straight into it."""
+    """The address of a key for one place leads straight into it. Any other is the top of the
+    drive, where apps can't write."""
     admin, key_id = ctx.node.admin, ctx.request.query.get("key", "")
     require_own_key(ctx, key_id)
     key, paths, without_bin = existing_key(admin, key_id), [], set()
@@ -204,8 +201,13 @@ async def show_drive_address(ctx: RequestContext) -> web.StreamResponse:
         if not key.expired(admin.clock.now_ms()) and _deletes_for_good(files, place["prefix"]):
             without_bin.add(place["bucketName"])
     is_single = len(paths) == 1 and ARN + _EVERYWHERE not in (key.policy.value or "")
-    path = quote(paths[0]) if is_single else ""
-    shown = link_addresses(await console_endpoints(ctx), lambda url: f"{url}/dav/{path}")
+    path = quote(f"/dav/{paths[0]}") if is_single else "/dav/"
+    endpoints = await console_endpoints(ctx)
+    shown = link_addresses(endpoints, lambda url: url + path)
+    folder = await app_folder(ctx.node.s3, key)
+    shown["isForApps"] = folder is not None and folder.url_path == path
+    if folder is not None and not shown["isForApps"]:
+        shown["apps"] = link_addresses(endpoints, lambda url: url + folder.url_path)
     return as_json(shown | {"withoutBin": sorted(without_bin)})
 
 

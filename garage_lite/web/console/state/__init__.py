@@ -2,6 +2,7 @@
 
 context           the console, the request context and routes
 rights            the logged-in user as a principal of the file service
+app_folder        the folder in which an access key can store an app's files
 network           whether a request comes from the home network
 page              server-rendered HTML pages and form elements
 static_files      static files, cached in memory

@@ -26,6 +26,7 @@ from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.core.workers.folders.tasks import FolderServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.web.admin.request_log import ADDRESS
+from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.dav.service import Drive
 from tests.sim.folders.simulated import accounts_of, store_of
 from tests.sim.harness.cluster import Cluster
@@ -133,6 +134,7 @@ class _Console:
         self.clock = machine.clock
         self.files = machine.files
         self.entropy = SimEntropy()
+        self.origin_check = OriginCheck(())
 
         async def get_jobs():
             return jobs
