@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, picture
-from tests.web.console.visitor import boto_for, with_space
+from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, opened, picture
+from tests.web.console.visitor import boto_for, new_member, with_space
 
 
 def check_both_widths(page, name):
@@ -28,6 +28,9 @@ def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatc
     plain = node.asked("CreateBucket", {"globalAlias": f"{name}-plain"})["id"]
     node.asked("AllowBucketAccount", {"name": name, "bucketId": plain, "access": "write"})
     page.goto(f"{node.url}/#/keys?connect=1")
+    expect(dialog).to_contain_text(
+        "For a WebDAV app such as Joplin or Home Assistant, choose a drive."
+    )
     dialog.get_by_label("What do you want to connect?").select_option("A drive on a computer")
     dialog.get_by_label("Whose device is it?").select_option(name)
     expect(dialog.get_by_label("The drive opens")).to_have_value("*/")
@@ -41,7 +44,13 @@ def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatc
     page.get_by_role("button", name="Show").click()
     expect(page.get_by_text("•")).to_have_count(0)
     expect(page.get_by_text(f"This applies to: {name}-plain")).to_have_count(int(not is_one_place))
-    url, user, secret = page.locator(".facts code").all_inner_texts()
+    url, *for_apps, user, secret = page.locator(".facts code").all_inner_texts()
+    labels = ["Address", *([] if is_one_place else ["Address for apps"]), "User name", "Password"]
+    expect(page.locator(".facts dt")).to_have_text(labels)
+    expect(page.get_by_text("use this address too")).to_have_count(int(is_one_place))
+    expect(page.get_by_text("need this address")).to_have_count(int(not is_one_place))
+    (app_url,) = for_apps or [url]
+    assert app_url == f"{node.url}/dav/{name}-private/"
     for system, start in (("GNOME", "dav"), ("KDE", "webdav")):
         page.get_by_text(system).click()
         expect(page.get_by_text(url.replace("http", start), exact=True)).to_be_visible()
@@ -68,6 +77,32 @@ def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatc
     send("MOVE", f"{space}Letters/", Destination=f"{space}Mail/")
     assert send("GET", f"{space}Mail/a") == "new"
     assert len(member.ask("GET", f"/api/objects/{bucket}/versions", key="Mail/a")["versions"]) == 2
+    send("MKCOL", f"{app_url}Joplin/")
+    send("PUT", f"{app_url}Joplin/info.json")
+
+
+def test_a_read_only_drive_offers_apps_nothing(page, node):
+    reader = new_member(node, "reader")
+    shelf = node.asked("CreateBucket", {"globalAlias": "shelf"})["id"]
+    node.asked("AllowBucketAccount", {"name": "reader", "bucketId": shelf, "access": "read"})
+    key = reader.ask("POST", "/api/drives", {"name": "TV", "place": "shelf/"})
+    page.goto(f"{node.url}/#/keys/{key['accessKeyId']}")
+    expect(page.locator(".facts dt")).to_have_text(["Address", "User name", "Password"])
+    expect(page.locator(".facts")).not_to_contain_text("Joplin")
+
+
+def test_the_address_for_apps_in_french(browser, node):
+    member, _ = with_space(node, "zoe")
+    key = member.ask("POST", "/api/drives", {"name": "Notes"})
+    with opened(browser, locale="fr-FR") as (page, _):
+        page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
+        page.goto(f"{node.url}/#/keys?connect=1")
+        expect(page.get_by_role("dialog")).to_contain_text("Pour une application WebDAV")
+        check_both_widths(page, "connect-fr")
+        page.goto("about:blank")
+        page.goto(f"{node.url}/#/keys/{key['accessKeyId']}")
+        expect(page.locator(".facts dt").nth(1)).to_have_text("Adresse pour les applications")
+        check_both_widths(page, "key-fr")
 
 
 def test_system_files_are_hidden_and_go_with_their_folder(page, node):

@@ -74,7 +74,7 @@ function Connect() {
   const submit = async (body) => go("keys", (await request(`/api/${kind}`, { body })).accessKeyId);
   const close = () => location.hash.includes("?") && go("keys"); // not if `submit` has opened the key
   return html`<${FormDialog} title=${t("devices.connect")} action=${t("create")} close=${close} submit=${submit}>
-    <${Choice} label=${t("devices.kind")} name="kind" value=${kind} setValue=${setKind}
+    <${Choice} label=${t("devices.kind")} hint=${t("devices.kind_hint")} name="kind" value=${kind} setValue=${setKind}
       options=${[{ value: "devices", text: t("devices.kind_app") }, { value: "drives", text: t("devices.kind_drive") }]} />
     ${others.length > 0 && html`<${Choice} label=${t("devices.whose")} name="account" value=${account} setValue=${setAccount}
       before=${[{ value: "", text: t("devices.mine") }]} options=${others.map(({ name }) => ({ value: name, text: name }))} />`}
