@@ -2,13 +2,17 @@
 
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import WIDE, check_accessible, check_fits, picture, prefer_lists
+from tests.clients.conftest import Site, boto_client
+from tests.e2e.browser import PASSWORD as OWNER_PASSWORD
+from tests.e2e.browser import WIDE, check_accessible, check_fits, opened, picture, prefer_lists
 from tests.e2e.client import Client
-from tests.web.console.visitor import PASSWORD, new_member
+from tests.web.console.old_uploads import BackdatingNode
+from tests.web.console.visitor import PASSWORD, boto_for, new_member, with_space
 
 PHONE = ({"width": 390, "height": 844}, {"width": 844, "height": 390})
 
@@ -201,3 +205,69 @@ def test_a_member_searches_everything_and_restores_without_quota(page, node, cli
     press(page, "Restore")
     expect(page.locator(".versions strong")).to_have_text([keys[3]])
     assert keys[0] in current(client, at)
+
+
+def leave_uploads(box):
+    """Leave old uploads in a bucket without versioning, and in a member's space that has a bin."""
+    with closing(boto_client(Site(box.endpoint, box.create_key("app")))) as s3:
+        s3.create_bucket(Bucket="nextcloud")
+        s3.put_object(Bucket="nextcloud", Key="file", Body=bytes(1000))
+        box.leave_upload(s3, "nextcloud", "cancelled", 200_000)
+        box.leave_upload(s3, "nextcloud", "file", 100_000)
+        box.leave_upload(s3, "nextcloud", "running", 50_000, is_old=False)
+    kid, space = with_space(box, "kid", quota=100_000)
+    kid.ask("PUT", f"/api/objects/{space}/content", bytes(2000), key="deleted")
+    kid.ask("POST", f"/api/objects/{space}/delete", {"keys": ["deleted"]})
+    with closing(boto_for(box, kid.ask("POST", "/v2/CreateKey", {}))) as s3:
+        box.leave_upload(s3, "kid-private", "video", 90_000)
+    assert kid.call("PUT", f"/api/objects/{space}/content", bytes(50_000), key="a").status == 403
+    return kid, space
+
+
+def test_free_space_deletes_old_uploads_and_offers_only_what_exists(browser, tmp_path):
+    with BackdatingNode(tmp_path).running() as node, opened(browser) as (page, _):
+        page.context.add_cookies([{"name": "gl_s", "value": node.claim(), "url": node.url}])
+        kid, space = leave_uploads(node)
+        page.goto(f"{node.url}/#/overview")
+        problem = page.locator("article", has_text="The quota of kid")
+        expect(problem).to_contain_text("1 (90 kB) has received nothing", timeout=90_000)
+        look(page, "old-uploads-problem")
+
+        page.goto(f"{node.url}/#/buckets/space")
+        row, dialog = (
+            page.get_by_role("listitem").filter(has_text="nextcloud"),
+            page.locator("dialog"),
+        )
+        expect(row).to_contain_text("take 350 kB. Of these, 2 (300 kB) have received nothing")
+        look(page, "old-uploads-space")
+        press(row, "Free space…")
+        expect(dialog.get_by_role("radio")).to_have_count(1)
+        expect(dialog.get_by_role("radio")).not_to_be_checked()
+        expect(dialog).not_to_contain_text("bin")
+        dialog.get_by_label("2 uploads (300 kB)").check()
+        look(page, "old-uploads-dialog")
+        dialog.locator("[type=password]").fill(OWNER_PASSWORD)
+        press(dialog, "Delete permanently")
+        expect(dialog).to_contain_text("2 incomplete uploads (300 kB) were deleted.")
+        look(page, "old-uploads-report")
+        dialog.locator(".actions").get_by_role("button", name="Close").click()
+        expect(row.get_by_role("button")).to_have_count(0)
+        left = node.asked("GetBucketInfo?globalAlias=nextcloud")
+        assert (left["objects"], left["unfinishedMultipartUploads"]) == (1, 1)
+
+        cookies = {"gl_s": kid.cookie.removeprefix("gl_s="), "gl_lang": "fr"}
+        page.context.add_cookies(
+            [{"name": n, "value": v, "url": node.url} for n, v in cookies.items()]
+        )
+        page.reload()
+        expect(page.locator("main")).to_contain_text("n’a rien reçu depuis sept jours")
+        look(page, "old-uploads-space-fr")
+        press(page, "Libérer de l’espace…")
+        expect(dialog.get_by_role("radio")).to_have_count(3)
+        dialog.get_by_label("Les anciens envois incomplets").check()
+        look(page, "old-uploads-dialog-fr")
+        dialog.locator("[type=password]").fill(PASSWORD)
+        press(dialog, "Supprimer définitivement")
+        expect(dialog).to_contain_text("a été supprimé")
+        look(page, "old-uploads-report-fr")
+        assert kid.ask("GET", "/v2/GetBucketVersionUsage", bucketId=space)["deletedFiles"] == 1

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
 from garage_lite.cli.remote.key import find_key
-from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownOperation
 from garage_lite.cli.shell.inputs import parsed
 from garage_lite.cli.shell.tables import (
     Row,
@@ -26,14 +26,15 @@ from garage_lite.cli.shell.tables import (
     short_id,
 )
 from garage_lite.core.model.cors import for_any_origin
+from garage_lite.core.model.lifecycle import ABORT_DAYS
 from garage_lite.core.model.setting_json import cors_json
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
-from garage_lite.units import parse_count, parse_duration_ms, parse_size
+from garage_lite.units import format_size, parse_count, parse_duration_ms, parse_size
 from garage_lite.web.admin.api import Operation, ops
 
 if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import NewBucketEncryption
+    from garage_lite.web.admin.api.bucket_settings import BucketUploadUsage, NewBucketEncryption
     from garage_lite.web.admin.api.buckets import (
         ApiBucketQuotas,
         BucketAliasRequest,
@@ -60,7 +61,9 @@ def show_bucket(context: Context, bucket: GetBucketInfoResponse) -> None:
     print_bucket(context, bucket)
 
 
-def print_bucket(context: Context, bucket: GetBucketInfoResponse) -> None:
+def print_bucket(
+    context: Context, bucket: GetBucketInfoResponse, old: BucketUploadUsage | None = None
+) -> None:
     """Print a bucket's details. Unset features are omitted, so scripts written for Garage see the
     lines that they expect."""
     print("==== BUCKET INFORMATION ====")
@@ -73,6 +76,10 @@ def print_bucket(context: Context, bucket: GetBucketInfoResponse) -> None:
         ("Objects:", str(bucket["objects"])),
     ]
     rows += _unfinished(bucket)
+    if old and old["oldUploads"]:
+        size = format_size(old["oldUploadBytes"])
+        rows.append((f"  idle for {ABORT_DAYS} days:", f"{old['oldUploads']} ({size})"))
+        rows.append(("", "see `garage-lite bucket expire-uploads`"))
     rows += [("",), ("Website access:", format_bool(bucket["websiteAccess"]))]
     rows += _website(bucket.get("websiteConfig"))
     if bucket.get("websiteCacheSeconds"):
@@ -351,7 +358,28 @@ async def list_buckets(context: Context, api: Api) -> None:
 
 
 async def info(context: Context, api: Api) -> None:
-    show_bucket(context, await api.find_bucket(context.values["bucket"]))
+    bucket = await api.find_bucket(context.values["bucket"])
+    old = await _old_uploads(api, bucket["id"]) if bucket["unfinishedMultipartUploads"] else None
+    if old is None:
+        context.json.show(bucket)
+    else:
+        counts = {"oldUploads": old["oldUploads"], "oldUploadBytes": old["oldUploadBytes"]}
+        context.json.show({**bucket, **counts})
+    print_bucket(context, bucket, old)
+
+
+async def _old_uploads(api: Api, bucket_id: str) -> BucketUploadUsage | None:
+    """Return the sums for the whole bucket, or None if the node is too old to count them."""
+    try:
+        total = await api.call(ops.GetBucketUploadUsage({"bucketId": bucket_id}))
+    except UnknownOperation:
+        return None
+    while (after := total["next"]) is not None:
+        part = await api.call(ops.GetBucketUploadUsage({"bucketId": bucket_id, "after": after}))
+        part["oldUploads"] += total["oldUploads"]
+        part["oldUploadBytes"] += total["oldUploadBytes"]
+        total = part
+    return total
 
 
 async def create(context: Context, api: Api) -> None:

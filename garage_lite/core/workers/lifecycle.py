@@ -199,6 +199,10 @@ class LifecycleWorker:
         """Return whether this node's restore holds up any rule."""
         return self._days.waits_after_restore and any(map(has_rules, self._catalog.buckets()))
 
+    def trusted_until_ms(self) -> int | None:
+        """Return the end of the last trusted day, while the clock's later days are in doubt."""
+        return self.calendar.start(self._days.day + 1) if self._days.is_paused else None
+
     def held_at(self) -> str | None:
         """Return the last trusted date, if a long gap holds up rules that this node applies."""
         is_held = self._days.has_long_gap and any(

@@ -333,7 +333,7 @@ async def _bucket_settings(answers: Answers, bucket: str) -> None:
 
 
 async def _objects_and_deletions(answers: Answers, lone: Lone, bucket: str, key: str) -> None:
-    for name in ("GetBucketVersionUsage", "EmptyBucket"):
+    for name in ("GetBucketVersionUsage", "GetBucketUploadUsage", "EmptyBucket"):
         await answers.do(name, {"bucketId": bucket})
     await answers.do("CleanupIncompleteUploads", {"bucketId": bucket, "olderThanSecs": 0})
     await lone.put(bucket, b"k", bytes(1 << 20))

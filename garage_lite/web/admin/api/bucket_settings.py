@@ -181,6 +181,26 @@ class BucketVersionUsage(TypedDict):
     """The value of `after` for the next request, or null at the end of the bucket"""
 
 
+class GetBucketUploadUsageParameters(TypedDict):
+    """The query of GetBucketUploadUsage."""
+
+    bucketId: str
+    """The bucket's id"""
+    after: NotRequired[str]
+    """The value of `next` in the previous response"""
+
+
+class BucketUploadUsage(TypedDict):
+    """The old unfinished uploads in one part of a bucket"""
+
+    oldUploads: Count
+    """Multipart uploads for which nothing has arrived for seven days"""
+    oldUploadBytes: Count
+    """The total size of their parts"""
+    next: str | None
+    """The value of `after` for the next request, or null at the end of the bucket"""
+
+
 class EmptyBucketRequest(TypedDict):
     """The bucket to empty, and where to continue"""
 

@@ -258,6 +258,10 @@ GetBucketVersionUsage: Operation[
     bucket_settings.GetBucketVersionUsageParameters, bucket_settings.BucketVersionUsage
 ]
 """Garage Lite: count a bucket's versions, up to 5,000 in one request"""
+GetBucketUploadUsage: Operation[
+    bucket_settings.GetBucketUploadUsageParameters, bucket_settings.BucketUploadUsage
+]
+"""Garage Lite: count a bucket's old unfinished uploads, up to 320 in one request"""
 EmptyBucket: Operation[bucket_settings.EmptyBucketRequest, bucket_settings.EmptyBucketResponse]
 """Garage Lite: permanently delete the next part of a bucket's versions and uploads"""
 

@@ -36,6 +36,7 @@ know how a request arrived.
     object_lock       a bucket's Object Lock and maximum retention
     presets           vaults, and keys that are limited to a prefix
     versioning        versioning, the space of old versions, and emptying a bucket
+    old_uploads       counting and aborting the uploads that clients have abandoned
     objects           inspection of one object
     access_keys       S3 access keys
     key_uses          the last use of an access key

@@ -56,7 +56,9 @@ _SETTING_ACTIONS: Final = {
 }
 _KEY_FIELDS: Final = ("name", "expiration", "neverExpires", "policy", "permanentDelete")
 _SHOWN: Final = "id created globalAliases vault publicRoutes websiteAccess websiteUrls"
-_SHOWN_IF_LISTED: Final = "objects bytes unfinishedMultipartUploads publicAccess"
+_SHOWN_IF_LISTED: Final = (
+    "objects bytes unfinishedMultipartUploads unfinishedMultipartUploadBytes publicAccess"
+)
 
 
 def require_rule(operation: AdminOperation | None) -> MemberRule:

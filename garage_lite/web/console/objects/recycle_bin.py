@@ -1,4 +1,4 @@
-"""Lists the bin of a folder, one range of keys at a time, and empties the bin of a bucket."""
+"""Lists the bin of a folder, one range of keys at a time, and frees the space of a bucket."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite.core.errors import AccessDenied
+from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.lifecycle import bin_days
 from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
@@ -14,6 +15,7 @@ from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion, Row
 from garage_lite.core.text.coded import coded
+from garage_lite.web.admin.handlers import old_uploads
 from garage_lite.web.admin.handlers.versioning import (
     empty_some,
     emptying_start,
@@ -79,19 +81,37 @@ async def empty(ctx: RequestContext) -> web.StreamResponse:
     """Like EmptyBucket, for the deleted files and with `history` for all old versions. It needs the
     `password`, so that neither a key nor a browser that is left open can do it. The first
     response's `start` is the `after` for further buckets under the same confirmation."""
+    bucket, fields = await _confirmed_request(ctx)
+    admin, is_all = ctx.node.admin, bool(fields.get("history"))
+    after = str(fields.get("after") or emptying_start(admin))
+    done = await empty_some(admin, bucket, after, "history" if is_all else "bin")
+    return as_json({**done, "start": after})
+
+
+async def abort_old_uploads(ctx: RequestContext) -> web.StreamResponse:
+    """Abort the uploads for which nothing had arrived for seven days at the confirmation.
+
+    The rights, `password`, `after` and `start` are as for `empty`. This is a route of its own,
+    because an older node would ignore a field and empty the bin.
+    """
+    bucket, fields = await _confirmed_request(ctx)
+    after = str(fields.get("after") or old_uploads.start_cursor(ctx.node.admin))
+    done = await old_uploads.abort_some(ctx.node.admin, bucket, after)
+    return as_json({**done, "start": after})
+
+
+async def _confirmed_request(ctx: RequestContext) -> tuple[Bucket, dict[str, Any]]:
+    """Return the bucket and the fields, if the user may free its space and gave the password."""
     bucket, fields = (await requested_files(ctx)).bucket, await ctx.json()
     if ctx.is_member and not ctx.node.s3.catalog.identity(ctx.account_id).may_empty_bin(bucket):
         raise not_yours()
     await require_password(ctx, str(fields.get("password", "")))
-    admin, is_all = ctx.node.admin, bool(fields.get("history"))
-    alerts = (each.bucket for each in admin.storage.mass_changes.open())
+    alerts = (each.bucket for each in ctx.node.admin.storage.mass_changes.open())
     if bucket.id.hex() in alerts and not manages(ctx, bucket.id.hex()):
         raise AccessDenied(
             coded("bin.alert", "Many files here were changed. Ask the administrator.")
         )
-    after = str(fields.get("after") or emptying_start(admin))
-    done = await empty_some(admin, bucket, after, "history" if is_all else "bin")
-    return as_json({**done, "start": after})
+    return bucket, fields
 
 
 def _as_json(ranked: RankedRow) -> dict[str, Any]:
@@ -115,4 +135,10 @@ def _part_json(ranked: RankedRow) -> dict[str, Any]:
 ROUTES: Final = (
     Route("GET", "/api/objects/{bucket}/bin", object_handler(list_bin), AccessLevel.MEMBER),
     Route("POST", "/api/objects/{bucket}/bin/empty", object_handler(empty), AccessLevel.MEMBER),
+    Route(
+        "POST",
+        "/api/objects/{bucket}/old-uploads/abort",
+        object_handler(abort_old_uploads),
+        AccessLevel.MEMBER,
+    ),
 )

@@ -1,15 +1,16 @@
-// What takes the space in each bucket, and the action that frees the bin and the old versions.
+// What takes the space in each bucket, and the action that frees the bin, the old versions and
+// the old incomplete uploads.
 import { useQuery } from "../../../api.js";
 import { PagedList, readAll } from "../../../parts/list.js";
 import { QueryResult } from "../../../parts/status.js";
 import { Title } from "../../../parts/title.js";
 import { to } from "../../../router.js";
 import { bytes, t } from "../../../texts.js";
-import { seesVersions } from "../../../user.js";
+import { isReadOnly, seesVersions } from "../../../user.js";
 import { html } from "../../../view.js";
 import { titleOf } from "../name.js";
 import { Empty } from "./empty.js";
-import { sumOf, usageText, withUsage } from "./usage.js";
+import { countOldUploads, OLD_UPLOADS, sumOf, usageText, withUsage } from "./usage.js";
 
 /** Return the buckets, the largest first. `detail` limits them to those under a full quota. */
 async function fetchSpace(signal, { account, bucketId }) {
@@ -20,14 +21,31 @@ async function fetchSpace(signal, { account, bucketId }) {
     );
   const mayHaveOld = (each) => each.versioning && each.bytes;
   const counted = await withUsage(all.filter(mayHaveOld), signal);
-  return [...counted, ...all.filter((each) => !mayHaveOld(each))].sort((a, b) => b.bytes - a.bytes);
+  const buckets = [...counted, ...all.filter((each) => !mayHaveOld(each))];
+  // A box without a quorum can neither count nor abort uploads.
+  for (const bucket of buckets.filter((each) => each.unfinishedMultipartUploads && !isReadOnly())) {
+    Object.assign(bucket, await countOldUploads(bucket, signal));
+  }
+  return buckets.sort((a, b) => sizeOf(b) - sizeOf(a));
+}
+
+const uploadBytes = (bucket) => bucket.unfinishedMultipartUploadBytes ?? 0;
+const sizeOf = (bucket) => bucket.bytes + uploadBytes(bucket);
+const canBeFreed = (bucket) => bucket.oldBytes > 0 || bucket.oldUploads > 0;
+
+function spaceText(buckets) {
+  const parts = buckets.reduce((sum, each) => sum + uploadBytes(each), 0);
+  const { oldUploads: n, oldUploadBytes } = sumOf(buckets, OLD_UPLOADS);
+  const sentences = [usageText(sumOf(buckets))];
+  if (parts > 0 || n > 0) sentences.push(t("space.uploads", { size: bytes(parts) }));
+  if (n > 0) sentences.push(t("space.old_uploads", { n, size: bytes(oldUploadBytes) }));
+  return sentences.join(" ");
 }
 
 function Row({ buckets, reload, children }) {
-  const parts = buckets.reduce((sum, each) => sum + (each.unfinishedMultipartUploadBytes ?? 0), 0);
   return html`<div class="spread grow"><div>${children}
-      <p>${usageText(sumOf(buckets))} ${parts > 0 && t("space.uploads", { size: bytes(parts) })}</p></div>
-    <${Empty} label=${t("space.free")} buckets=${buckets.filter((each) => each.oldBytes)} reload=${reload} /></div>`;
+      <p>${spaceText(buckets)}</p></div>
+    <${Empty} texts="space" label=${t("space.free")} buckets=${buckets.filter(canBeFreed)} reload=${reload} /></div>`;
 }
 
 /** The total for a problem with this `detail`. A dialog here would close when the problem ends. */
@@ -35,10 +53,8 @@ export function SpaceSummary({ detail: { account, bucketId } }) {
   const detail = { account, bucketId };
   const result = useQuery((signal) => fetchSpace(signal, detail), []);
   const link = html`<a class="button" href=${to("buckets", "space", detail)}>${t("space.free")}</a>`;
-  return html`<${QueryResult} result=${result}>${(
-    all,
-  ) => html`<div class="spread">${usageText(sumOf(all))}
-    ${sumOf(all).oldBytes > 0 && link}</div>`}<//>`;
+  return html`<${QueryResult} result=${result}>${(all) => html`<div class="spread">${spaceText(all)}
+    ${all.some(canBeFreed) && link}</div>`}<//>`;
 }
 
 export function Space({ query }) {
