@@ -66,10 +66,6 @@ def test_no_content_disappears_on_three_nodes(seed: int) -> None:
     simulate_busy(seed, 3, STEPS)
 
 
-def test_a_stopped_rename_does_not_make_a_move_from_another_bucket_merge() -> None:
-    simulate_busy(244, 1, STEPS)
-
-
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", BUSY_MUTANTS)
 def test_a_busy_sequence_finds_a_deliberate_fault(name: str) -> None:

@@ -11,11 +11,17 @@ _NAME: Final = re.compile(
     rb"/(\._[^/]*|\.DS_Store|\.localized|Icon\r|(eh)?thumbs\.db|desktop\.ini)(?![^/])", re.I
 )
 _SEARCH: Final = re.compile(r"\._|ds_store|\.localized|^icon\s*$|thumbs\.db|desktop\.ini", re.I)
-is_temp_file: Final = re.compile(
-    rb"(?i:~|\.(te?mp|bak|part|partial|crdownload|crswap)|___jb_(tmp|old)___)\Z"
-    rb"|(^|/)(\.goutputstream-\w+|(?!\d+\Z)[0-9A-F]{8}|4913|Backup[_ ]of[_ ][^/]+)\Z"
-    rb"|\.sb-[0-9a-f]{8}-\w{6}(/|\Z)|(^|/)\.TemporaryItems/"
+is_clearly_temporary: Final = re.compile(
+    rb"(?i:~|\.te?mp|___jb_(tmp|old)___)\Z|\.sb-[0-9a-f]{8}-\w{6}(/|\Z)|(^|/)\.TemporaryItems/"
 ).search
+"""Programs give these names to a document while they save it. People keep no files under them."""
+_is_upload_name: Final = re.compile(
+    rb"(?i:\.(part|partial|crdownload|crswap))\Z"
+    rb"|(^|/)(\.goutputstream-\w+|(?!\d+\Z)[0-9A-F]{8}|4913)\Z"
+).search
+"""Programs create new files under these names. A person might also choose one, such as `4913`."""
+is_backup_file: Final = re.compile(rb"(?i:\.bak)\Z|(^|/)Backup[_ ]of[_ ][^/]+\Z").search
+"""Both programs and people keep the previous state of a document under these names."""
 is_lock_file: Final = re.compile(rb"(^|/)(~\$[^/]+|\.~lock\.[^/]+#)\Z").search
 is_swap_file: Final = re.compile(rb"(^|/)\.[^/]+\.(swpx?|swx|kate-swp)\Z").search
 _is_vim_swap: Final = re.compile(rb"b0(VIM|nano) [\w.]+\0").match
@@ -30,10 +36,20 @@ _is_in_repository: Final = re.compile(
 ).search
 
 
+def is_temp_file(key: bytes) -> bool:
+    """Return whether programs use such a name only during a save or a download."""
+    return bool(is_clearly_temporary(key) or _is_upload_name(key))
+
+
+def is_programs_own(key: bytes) -> bool:
+    """Return whether programs make such a file for themselves."""
+    tests = is_system_file, is_temp_file, is_backup_file, is_lock_file, is_swap_file
+    return any(test(key) for test in tests)
+
+
 def is_auxiliary(key: bytes) -> bool:
     """Return whether programs routinely delete such a file, as restic does when it prunes."""
-    tests = is_system_file, is_temp_file, is_lock_file, is_swap_file, _is_in_repository
-    return any(test(key) for test in tests)
+    return is_programs_own(key) or bool(_is_in_repository(key))
 
 
 def is_editor_content(key: bytes, first_kib: bytes) -> bool:

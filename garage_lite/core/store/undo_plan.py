@@ -21,12 +21,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.model.authors import NODE, Period, author_of
 from garage_lite.core.model.former_names import FormerPath, former_paths, moved_version, path_at
 from garage_lite.core.model.lifecycle import DAY_MS
-from garage_lite.core.model.system_files import (
-    is_lock_file,
-    is_swap_file,
-    is_system_file,
-    is_temp_file,
-)
+from garage_lite.core.model.system_files import is_programs_own
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.store.restore_plan import KeyPlan, KeyPlanner, Missed, Rules, Wanted
@@ -141,8 +136,7 @@ class Undo(Rules):
 
 def _is_temporary(path: bytes | None) -> bool:
     """Return whether programs make such a file for themselves."""
-    tests = is_temp_file, is_lock_file, is_swap_file, is_system_file
-    return path is not None and any(test(path) for test in tests)
+    return path is not None and is_programs_own(path)
 
 
 class _Loss(NamedTuple):

@@ -16,6 +16,7 @@ from tests.sim.folders.model import (
     EDIT,
     FAMILY,
     KEY,
+    PLAIN,
     SECRET,
     Change,
     Job,
@@ -44,9 +45,11 @@ DONE: Final = (201, 204)
 SAVES: Final = (
     "PUT ~new.tmp, MOVE {0} ~old.tmp, MOVE ~new.tmp {0}, DELETE ~old.tmp",
     "PUT .goutputstream-A1B2C3, MOVE .goutputstream-A1B2C3 {0}",
-    "PUT {0}.tmp, MOVE {0} {0}.old, MOVE {0}.tmp {0}, DELETE {0}.old",
+    "PUT {0}.tmp, MOVE {0} {0}.temp, MOVE {0}.tmp {0}, DELETE {0}.temp",
     "MOVE {0} {0}~, PUT {0}, DELETE {0}~",
 )
+PEOPLES_NAMES: Final = ("Notes", "budget.ods.2026", "notes.txt.old", "{}.2026", "{}.old", "{}.bak")
+"""People give a file such a name when they begin a new one under its old name."""
 
 
 def simulate_busy(seed: int, nodes: int, steps: int) -> None:
@@ -104,7 +107,7 @@ class BusyStory(Story):
     async def work(self, *folders: Place) -> None:
         for _ in range(self.random.randint(1, 4)):
             place = self._file_in(self.random.choice(folders or [self._folder(self._bucket())]))
-            actions = self.write, self.save, self.save, self.remove, self.rename
+            actions = self.write, self.save, self.save, self.remove, self.rename, self.put_aside
             action = self.random.choice(actions) if self.model.current(place) else self.write
             with self.driver.on_any_node():
                 await action(place)
@@ -154,8 +157,24 @@ class BusyStory(Story):
         await self._expect(change, "an upload went wrong")
 
     async def remove(self, place: Place) -> None:
+        """The bin must list the file under the name that it had, with its last content."""
+        content = self.model.current(place)
         await self._change("DELETE", place)
         await self._expect({place: self.model.deleted(place, "")}, "a deletion went wrong")
+        wanted = 0 if place.bucket == PLAIN else len(content_bytes(content))
+        with self.driver.on_any_node():
+            assert await self.driver.size_in_bin(place) == wanted, f"the bin lacks {place}"
+
+    async def put_aside(self, place: Place) -> None:
+        """A person renames a file, may begin a new one, and may delete the first one."""
+        folder, slash, name = place.name.rpartition("/")
+        new_name = self.random.choice(PEOPLES_NAMES).format(name)
+        aside = Place(place.bucket, folder + slash + new_name)
+        await self._move_file(Job("move", KEY, place, aside, replace=True))
+        if self._chance(0.7):
+            await self.write(place)
+        if self.model.current(aside) and self._chance(0.7):
+            await self.remove(aside)
 
     async def save(self, place: Place) -> None:
         """The result is that of an upload. Without room, the program takes its backup back."""

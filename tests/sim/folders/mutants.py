@@ -8,7 +8,8 @@ from unittest.mock import patch
 from garage_lite.core.model.accounts import Account
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.model.objects import thumbnail_of
-from garage_lite.core.store.files import indexed, saving, transfer
+from garage_lite.core.model.system_files import is_clearly_temporary
+from garage_lite.core.store.files import indexed, saving, saving_rules, transfer
 from garage_lite.core.store.files.following_rules import Fate, Plan
 from garage_lite.core.store.files.history import History
 from garage_lite.core.store.listing.listable import Listable
@@ -25,6 +26,10 @@ _ranks_of = file_index.ranks_of
 
 async def _leave_history(*_: Any) -> None:
     raise transfer._HistoryStays
+
+
+def _has_no_usual_extension(path: bytes) -> bool:
+    return path.endswith((b"Notes", b".2026", b".old")) or bool(is_clearly_temporary(path))
 
 
 async def _nothing(*_: Any, **__: Any) -> None:
@@ -101,6 +106,10 @@ BUSY_MUTANTS: Final = {
     "a safety copy goes to the bin": (
         patch.object(saving, "return_safety_copy", _nothing),
         "a save",
+    ),
+    "a person's name counts as temporary": (
+        patch.object(saving_rules, "is_clearly_temporary", _has_no_usual_extension),
+        "a rename|a deletion",
     ),
     "the note is ignored": (patch.object(notes.Notes, "may_repeat", False), "not merge|a rename"),
     "the answer clears the note": (patch.object(notes, "ANSWERED_US", 0), "not merge|a rename"),

@@ -20,10 +20,14 @@ from multidict import CIMultiDict
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.ordering import Search
 from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.files import transfer
+from garage_lite.core.store.files.bin import BinView
+from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.versions import emptying
+from garage_lite.core.store.versions.deleted import FIRST
 from garage_lite.core.workers.folders.run import Run
 from garage_lite.node import Node
 from garage_lite.web.admin.handlers import versioning
@@ -166,6 +170,17 @@ class Unreliable(Simulated):
         """Send one of the requests with which the console empties a bin."""
         context = store_of(node, storage=node.storage, buckets=node.buckets)
         return await versioning.empty_some(context, node.catalog.resolve(bucket), after, extent)
+
+    @on_node
+    async def size_in_bin(self, node: Node, place: Place) -> int:
+        """Return the size that the bin of a file's folder shows under its name, or 0."""
+        files, key = self.files(store_of(node), KEY, place.bucket), place.name.encode()
+        view, start, sizes = BinView(parent_of(key), Search("")), FIRST, {}
+        while start is not None:
+            part = await files.bin(view, b"", start)
+            sizes |= {each.row.path: each.row.size for each in part.rows}
+            start = part.next
+        return sizes.get(key, 0)
 
     @on_node
     async def histories(self, node: Node, rereads: bool) -> dict[Place, History]:

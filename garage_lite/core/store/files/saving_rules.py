@@ -18,77 +18,77 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.model.authors import writer_of
 from garage_lite.core.model.former_names import drive_rename, former_paths
 from garage_lite.core.model.objects import RENAMED_FROM, ObjectVersion
-from garage_lite.core.model.system_files import is_lock_file, is_swap_file, is_temp_file
+from garage_lite.core.model.system_files import (
+    is_backup_file,
+    is_clearly_temporary,
+    is_lock_file,
+    is_swap_file,
+    is_temp_file,
+)
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.listing.pages import VersionEntry
 
 EXAMINED_VERSIONS_MAX: Final = 100
 """Only this many versions of a file are listed to decide whether it is discarded."""
 _SAVE_US: Final = 3_600_000_000
-"""A rename that is older than this no longer counts as a sign of a save in progress."""
+"""A save ends within this time. It may have to upload a large document after its first rename."""
 
 
-def _file_name(path: bytes) -> bytes:
-    return path.removeprefix(parent_of(path))
-
-
-def _extension(path: bytes) -> bytes:
-    _, extension = splitext(path)
-    return extension.lower()
+def _is_hidden_by_libfuse(path: bytes) -> bool:
+    return path.removeprefix(parent_of(path)).startswith(b".fuse_hidden")
 
 
 # --- the renames of a save
 
 
-def names_suggest_save(old: bytes, new: bytes, *, is_new_taken: bool, has_known_type: bool) -> bool:
-    """Return whether a rename from `old` to `new` within one bucket may be a step of a save.
+class SaveStep(Enum):
+    """What a rename does in a save."""
 
-    `has_known_type` says whether the extension of `new` stands for a media type.
-    """
-    if is_temp_file(old):
-        return True
-    if parent_of(old) != parent_of(new):
+    MOVES_ASIDE = auto()
+    """It makes the old document a safety copy, as from `a.doc` to `old.tmp`."""
+    GIVES_NAME = auto()
+    """It gives an upload the document's name, as from `new.tmp` to `a.doc`."""
+
+
+def step_of_save(old: bytes, new: bytes, *, is_new_taken: bool) -> SaveStep | None:
+    """Return which step of a save a rename within one bucket is, or None for an ordinary one."""
+    if parent_of(old) == parent_of(new):
+        may_be_safety_copy = bool(is_clearly_temporary(new))
+    else:
         # A safety copy later returns to its document, whose folder may have other readers. So only
         # a free name in a temporary folder counts, such as those that macOS creates for a save.
-        return bool(is_temp_file(parent_of(new))) and not is_new_taken
-    if is_temp_file(new):
-        return True
-    # Programs invent extensions for their safety copies, such as `.dwg1` or `.$$$`.
-    return _extension(old) != _extension(new) and not has_known_type
+        may_be_safety_copy = bool(is_clearly_temporary(parent_of(new))) and not is_new_taken
+    if not is_temp_file(old):
+        return SaveStep.MOVES_ASIDE if may_be_safety_copy else None
+    # A document can itself have a temporary name. From `a.tmp` to `a.tmp~`, it is moved aside.
+    if may_be_safety_copy and new.startswith(old):
+        return SaveStep.MOVES_ASIDE
+    return SaveStep.GIVES_NAME
 
 
-def gives_document_its_name(old: bytes, new: bytes) -> bool:
-    """Return whether a step of a save is its last rename, as `new.tmp` or `a.doc.new` to `a.doc`.
+def resembles_safety_copy(path: bytes, *, document: bytes) -> bool:
+    """Return whether some program might keep a document's previous content under this path.
 
-    Any other step moves the old document aside.
+    Names such as `a.bak`, `a.blend1` and `a.doc.old` count, although people choose them too. So
+    this may only be a reason to keep or restore a file, and never to keep it out of the bin.
     """
-    # A document can itself have a temporary name. From `a.bak` to `a.bak~`, it is moved aside.
-    gets_temporary_suffix = new.startswith(old) and is_temp_file(new)
-    if is_temp_file(old) and not gets_temporary_suffix:
+    if is_temp_file(path) or is_backup_file(path):
         return True
-    return _file_name(new) in _file_name(old)
-
-
-def is_safety_copy_name(path: bytes, *, document: bytes) -> bool:
-    """Return whether a path looks like that of a safety copy of the document.
-
-    It is a temporary name, or continues the document's extension, as `a.blend1` and `a.doc.old` do.
-    """
-    if is_temp_file(path):
-        return True
-    if not _extension(document):
+    _, extension = splitext(document)
+    if not extension:
         return False
     return parent_of(path) == parent_of(document) and path.startswith(document)
 
 
 class MovedAside(NamedTuple):
-    """A file that may be a safety copy, because a step of a save may have given it its name."""
+    """A file to which a drive has given a clearly temporary name."""
 
-    path: bytes
     document: bytes
     """The path that it had before."""
     age_us: int
     """The time since the rename. It can be negative if the clock has been set back."""
+    renamed_by: str | None
+    """The access key, or None if the bucket did not record it."""
 
 
 def as_moved_aside(path: bytes, version: ObjectVersion | None, now_us: int) -> MovedAside | None:
@@ -99,26 +99,39 @@ def as_moved_aside(path: bytes, version: ObjectVersion | None, now_us: int) -> M
     rename = drive_rename(version.attributes)
     if rename is None or not rename.record.may_be_safety_copy:
         return None
+    if not is_clearly_temporary(path):  # It only resembles a safety copy.
+        return None
     document = rename.record.old_name.encode()
     if document == path:  # It has been renamed back.
         return None
-    return MovedAside(path, document, age_us=now_us - rename.date_us)
+    return MovedAside(document, now_us - rename.date_us, rename.record.author)
 
 
-def is_safety_copy(file: MovedAside, *, document_exists: bool, replaced_by: bytes | None) -> bool:
-    """Return whether a file that is being deleted or replaced is a safety copy of its document.
+def is_part_of_save(file: MovedAside, *, writer: str | None, replaced_by: bytes | None) -> bool:
+    """Return whether a program deletes or replaces this file in order to save its document.
 
-    `replaced_by` is the path of the file that is being renamed onto it, if any.
+    `writer` is the access key that does so. `replaced_by` is the path of the file that it renames
+    onto this one, and None for a deletion.
     """
-    if replaced_by == file.document:  # The next save moves the document to the same name.
-        return True
-    # Two of three signs are needed: a temporary name, a recent rename, and a new document. No
-    # single one is required, because some programs invent names, some keep their safety copy for
-    # days, and some clients upload the new document only after they have deleted that copy.
-    is_recent = abs(file.age_us) < _SAVE_US
-    if is_temp_file(file.path):
-        return is_recent or document_exists
-    return is_recent and document_exists
+    if replaced_by is not None:
+        # Some programs keep their safety copy for days, until the next save replaces it.
+        return replaced_by == file.document
+    # The new document need not exist yet, because some mounts upload it only after this deletion.
+    return file.renamed_by == writer and abs(file.age_us) < _SAVE_US
+
+
+def name_before_hiding(key: bytes, attributes: LwwMap[Any]) -> bytes | None:
+    """Return the name of a file that was deleted while it was open, or None for any other file.
+
+    libfuse renames such a file to `.fuse_hidden...` in its folder, and deletes it after the close.
+    """
+    renames = former_paths(attributes, key)
+    if not renames or not _is_hidden_by_libfuse(key):
+        return None
+    earlier = renames[-1].path
+    if earlier is None or parent_of(earlier) != parent_of(key):
+        return None
+    return earlier
 
 
 # --- the versions that skip the bin
@@ -138,17 +151,11 @@ class Occasion(Enum):
 def written_name(key: bytes, attributes: LwwMap[Any]) -> bytes | None:
     """Return the name under which a version was written, or None if a program has renamed it.
 
-    If a file is deleted while it is open, libfuse renames it to `.fuse_hidden...` in its folder.
-    That rename does not count. A version that came to such a name from another folder, or from an
-    unknown path, counts as written there.
+    The rename by which libfuse hides an open file does not count. A version that came to such a
+    name from another folder, or from an unknown path, counts as written there.
     """
-    renames = former_paths(attributes, key)
-    is_hidden_by_libfuse = _file_name(key).startswith(b".fuse_hidden") and len(renames) == 1
-    if is_hidden_by_libfuse:
-        earlier = renames[0].path
-        if earlier is not None and parent_of(earlier) == parent_of(key):
-            return earlier
-        return key
+    if _is_hidden_by_libfuse(key) and len(former_paths(attributes, key)) == 1:
+        return name_before_hiding(key, attributes) or key
     if RENAMED_FROM in attributes.entries:
         return None
     return key

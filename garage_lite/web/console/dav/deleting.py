@@ -45,7 +45,7 @@ async def delete(request: DavRequest) -> HttpResponse:
         raise DavError(403, SAVE_HAS_FAILED)
 
     if not await _clear_away_if_left_by_editor(name):
-        await delete_name(request, name, file_condition=condition)
+        await _delete_under_own_name(request, name, condition)
     request.end_locks(name)
     await name.files.keep_parent(name.key)
     return HttpResponse(204)
@@ -61,6 +61,17 @@ async def _clear_away_if_left_by_editor(name: Name) -> bool:
     if await saving.discard(name, Occasion.DELETION):
         return True
     return await saving.return_safety_copy(name)
+
+
+async def _delete_under_own_name(
+    request: DavRequest, name: Name, condition: WriteCondition | None
+) -> None:
+    """Delete a file or folder. If a mount has hidden the file, it gets its own name back first."""
+    unhidden = await saving.unhide(name)
+    if unhidden is None:
+        await delete_name(request, name, file_condition=condition)
+    else:
+        await delete_unless_changed(unhidden)
 
 
 async def delete_name(
@@ -86,7 +97,7 @@ async def delete_key(name: Name, condition: WriteCondition | None = None) -> Non
 
 
 async def delete_unless_changed(file: Name) -> None:
-    """Delete a file for a MOVE or COPY. Raises NotTransferred if it has changed or gone."""
+    """Delete a file as it was located. Raises NotTransferred if it has changed or gone."""
     assert file.version is not None
     try:
         await delete_key(file, WriteCondition(if_match=file.version.etag_text))

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from garage_lite.core.store.files.saving_rules import is_safety_copy_name
+from garage_lite.core.store.files.saving_rules import resembles_safety_copy
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.tree import Name
 from garage_lite.core.text.normalize import composed
@@ -67,7 +67,7 @@ class FailedUploads:
             # The upload was for this file, or for a temporary one such as `a.doc.partial`.
             if failure.path.startswith(_composed(name.path)):
                 return True
-            if is_safety_copy_name(_composed(name.path), document=failure.path):
+            if resembles_safety_copy(_composed(name.path), document=failure.path):
                 return True
         return False
 

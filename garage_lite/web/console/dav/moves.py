@@ -77,8 +77,7 @@ class _Transfer(NamedTuple):
     @property
     def may_be_save(self) -> bool:
         """Whether the names suggest that a program is saving a document by renaming."""
-        headers = type_headers(self.target)
-        return self.is_move and saving.may_be_save(self.source, self.target, headers)
+        return self.is_move and saving.step_of(self.source, self.target) is not None
 
     def check_overwrite(self) -> None:
         """Raise PreconditionFailed if the destination exists and the client wants to keep it."""

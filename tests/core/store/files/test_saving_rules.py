@@ -14,7 +14,7 @@ from garage_lite.core.model.former_names import (
 from garage_lite.core.model.objects import RENAMED_BY, RENAMED_FROM
 from garage_lite.core.model.system_files import is_editor_content
 from garage_lite.core.store.files import saving_rules as rules
-from garage_lite.core.store.files.saving_rules import MovedAside, Occasion
+from garage_lite.core.store.files.saving_rules import MovedAside, Occasion, SaveStep
 from garage_lite.core.store.listing.pages import version_entry
 from tests.core.store.files.drive_names import version
 
@@ -39,52 +39,57 @@ def entry(key, size=0, *, renamed_from=(), writer=LAPTOP):
     return version_entry(key, version(size=size, attributes=attributes), is_latest=False)
 
 
-@pytest.mark.parametrize(
-    ("old", "new", "facts", "expected"),
-    [
-        (b"a.tmp", b"a.doc", {"has_known_type": True}, True),
-        (b"a.tmp", b"in/a.doc", {"is_new_taken": True}, True),
-        (b"a.doc", b"Backup of a.doc", {"has_known_type": True}, True),
-        (b"a.dwg", b"x7.$$$", {}, True),
-        (b"a.doc", b".TemporaryItems/a.doc", {}, True),
-        (b"a.doc", b".TemporaryItems/a.doc", {"is_new_taken": True}, False),
-        (b"a.doc", b"in/a.tmp", {}, False),
-        (b"a.txt", b"a.html", {"has_known_type": True}, False),
-        (b"a.kdbx", b"b.KDBX", {}, False),
-    ],
-)
-def test_names_that_suggest_a_save(old, new, facts, expected):
-    facts = {"is_new_taken": False, "has_known_type": False} | facts
-    assert rules.names_suggest_save(old, new, **facts) is expected
+ASIDE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.GIVES_NAME
 
 
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
-        (b"new.tmp", b"a.doc", True),
-        (b"new.tmp", b"a.bak", True),
-        (b"a.tmp", b"a.tmp.doc", True),
-        (b"in/.a.doc.new", b"in/a.doc", True),
-        (b"a.doc", b"old.tmp", False),
-        (b"a.bak", b"a.bak~", False),
+        (b"a.doc", b"old.TMP", ASIDE),
+        (b"a.doc", b"a.doc~", ASIDE),
+        (b"a.doc", b"a.doc___jb_old___", ASIDE),
+        (b"a.doc", b"a.doc.sb-0123abcd-AbC123", ASIDE),
+        (b"a.doc", b".TemporaryItems/a.doc", ASIDE),
+        (b"a.tmp", b"a.tmp~", ASIDE),
+        (b"a.tmp", b"a.doc", NAMED),
+        (b"a.tmp", b"in/a.doc", NAMED),
+        (b"a.tmp", b"a.tmp.doc", NAMED),
+        (b"a.tmp", b"a.tmp 2/b~", NAMED),
+        (b"new.tmp", b"a.tmp", NAMED),
+        (b"A1B2C3D4", b"a.xls", NAMED),
+        (b"a.doc", b"in/a.tmp", None),
+        (b"a.doc", b"Notes", None),
+        (b"a.doc", b"a.doc.old", None),
+        (b"a.doc", b"a.bak", None),
+        (b"a.doc", b"Backup of a.doc", None),
+        (b"a.doc", b"4913", None),
+        (b"a.doc", b"AB123456", None),
+        (b"a.doc", b"a.part", None),
+        (b"a.bak", b"a.doc", None),
     ],
 )
-def test_the_last_rename_of_a_save(old, new, expected):
-    assert rules.gives_document_its_name(old, new) is expected
+def test_the_steps_of_a_save(old, new, expected):
+    assert rules.step_of_save(old, new, is_new_taken=False) is expected
+
+
+@pytest.mark.parametrize(("new", "expected"), [(b"a~", ASIDE), (b".TemporaryItems/a", None)])
+def test_a_safety_copy_replaces_a_file_only_in_its_own_folder(new, expected):
+    assert rules.step_of_save(b"a", new, is_new_taken=True) is expected
 
 
 @pytest.mark.parametrize(
     ("document", "path", "expected"),
     [
         (b"Makefile", b"old.tmp", True),
+        (b"a.dwg", b"a.bak", True),
         (b"a.blend", b"a.blend1", True),
         (b"Notes", b"Notes 2", False),
         (b"a.doc", b"b.doc", False),
         (b"a.doc", b"a.doc files/b", False),
     ],
 )
-def test_the_name_of_a_safety_copy(document, path, expected):
-    assert rules.is_safety_copy_name(path, document=document) is expected
+def test_names_that_resemble_a_safety_copy(document, path, expected):
+    assert rules.resembles_safety_copy(path, document=document) is expected
 
 
 def moved(old_name, *, may_be_safety_copy=True, **fields):
@@ -93,38 +98,48 @@ def moved(old_name, *, may_be_safety_copy=True, **fields):
 
 
 @pytest.mark.parametrize(
-    ("current", "expected"),
+    ("path", "current", "expected"),
     [
-        pytest.param(moved("a"), MovedAside(b"a~", b"a", age_us=50), id="moved aside"),
-        pytest.param(None, None, id="no file"),
-        pytest.param(version(), None, id="never renamed"),
-        pytest.param(moved("a", may_be_safety_copy=False), None, id="ordinary rename"),
-        pytest.param(moved("a", null=True), None, id="without versioning"),
-        pytest.param(moved("a~"), None, id="renamed back"),
+        pytest.param(b"a~", moved("a"), MovedAside(b"a", 50, LAPTOP), id="moved aside"),
+        pytest.param(b"a~", None, None, id="no file"),
+        pytest.param(b"a~", version(), None, id="never renamed"),
+        pytest.param(b"a~", moved("a", may_be_safety_copy=False), None, id="ordinary rename"),
+        pytest.param(b"a~", moved("a", null=True), None, id="without versioning"),
+        pytest.param(b"a~", moved("a~"), None, id="renamed back"),
+        pytest.param(b"Notes", moved("a.txt"), None, id="as release 0.5.0 has recorded it"),
     ],
 )
-def test_a_file_that_was_moved_aside(current, expected):
-    assert rules.as_moved_aside(b"a~", current, now_us=150) == expected
+def test_a_file_that_was_moved_aside(path, current, expected):
+    assert rules.as_moved_aside(path, current, now_us=150) == expected
 
 
 @pytest.mark.parametrize(
-    ("path", "age_us", "document_exists", "replaced_by", "expected"),
+    ("age_us", "writer", "replaced_by", "expected"),
     [
-        (b"a.tmp", HOUR_US - 1, False, None, True),
-        (b"a.tmp", HOUR_US, True, None, True),
-        (b"a.tmp", HOUR_US, False, None, False),
-        (b"a.tmp", -HOUR_US, False, None, False),
-        (b"a.$$$", 0, True, None, True),
-        (b"a.$$$", 0, False, None, False),
-        (b"a.$$$", HOUR_US, True, None, False),
-        (b"a.$$$", HOUR_US, True, b"a.doc", True),
-        (b"a.$$$", HOUR_US, True, b"b.doc", False),
+        (HOUR_US - 1, LAPTOP, None, True),
+        (HOUR_US, LAPTOP, None, False),
+        (-HOUR_US, LAPTOP, None, False),
+        (0, "GKphone", None, False),
+        (HOUR_US, "GKphone", b"a.doc", True),
+        (0, LAPTOP, b"b.doc", False),
     ],
 )
-def test_the_signs_of_a_safety_copy(path, age_us, document_exists, replaced_by, expected):
-    file = MovedAside(path, b"a.doc", age_us)
-    decision = rules.is_safety_copy(file, document_exists=document_exists, replaced_by=replaced_by)
-    assert decision is expected
+def test_the_end_of_a_safety_copy(age_us, writer, replaced_by, expected):
+    file = MovedAside(b"a.doc", age_us, LAPTOP)
+    assert rules.is_part_of_save(file, writer=writer, replaced_by=replaced_by) is expected
+
+
+@pytest.mark.parametrize(
+    ("key", "former_paths", "expected"),
+    [
+        (HIDDEN, [b"in/a", b"in/b"], b"in/b"),
+        (HIDDEN, [], None),
+        (HIDDEN, [b"a"], None),
+        (b"in/b", [b"in/a"], None),
+    ],
+)
+def test_the_name_before_libfuse_has_hidden_a_file(key, former_paths, expected):
+    assert rules.name_before_hiding(key, attributes_after(*former_paths)) == expected
 
 
 @pytest.mark.parametrize(

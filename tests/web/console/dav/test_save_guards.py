@@ -38,13 +38,14 @@ def test_a_save_leaves_only_the_document_and_its_history(box, habit):
     [
         ("a.txt~", 2, 1, True),
         (".TemporaryItems/old.txt", 2, 1, True),
-        ("a.$$$", 16, 16, True),
-        ("a.$$$", 17, 1, True),
-        ("a.txt.html", 2, 2, False),
+        ("a.bak", 2, 2, True),
+        ("a.txt.old", 2, 2, True),
+        ("a.$$$", 2, 2, False),
+        ("in/a.bak", 2, 2, False),
     ],
 )
 def test_the_versions_that_a_rename_moves(box, new, versions, moved, may_be_safety_copy):
-    box.store(".TemporaryItems/other", "a.txt 2")
+    box.store(".TemporaryItems/other", "a.txt 2", "in/other")
     put_versions(box.dav, "a.txt", *[b"text"] * versions)
     box.dav.ok("MOVE", "a.txt", to=new)
     assert len(box.histories()[new]) == moved
@@ -63,45 +64,22 @@ def test_a_rename_onto_another_file_makes_no_safety_copy(box, other):
 def test_the_next_save_returns_the_previous_safety_copy(box):
     for content in (b"1", b"2"):
         put_versions(box.dav, "a.txt", content)
-        box.dav.ok("MOVE", "a.txt", to="a.$$$")
-    assert box.histories() == {"a.txt": [b"1"], "a.$$$": [b"2"]}
+        box.dav.ok("MOVE", "a.txt", to="a.txt~")
+        box.clock.skew_us += 24 * 3600 * 10**6
+    assert box.histories() == {"a.txt": [b"1"], "a.txt~": [b"2"]}
 
 
-@pytest.mark.parametrize(
-    ("uploads", "expected"), [([], {"a.$$$": [b"1"]}), ([b"2"], {"a.txt": [b"1", b"2"]})]
-)
-def test_a_file_with_an_invented_name_returns_only_to_a_new_document(box, uploads, expected):
+def test_a_save_leaves_earlier_deleted_files_under_their_names(box):
+    for name in ("a.tmp", "new.tmp"):
+        put_versions(box.dav, name, b"deleted")
+        box.dav.ok("DELETE", name)
     put_versions(box.dav, "a.txt", b"1")
-    box.dav.ok("MOVE", "a.txt", to="a.$$$")
-    put_versions(box.dav, "a.txt", *uploads)
-    box.dav.ok("DELETE", "a.$$$")
-    assert box.histories() == expected
-
-
-def test_a_file_with_an_invented_name_does_not_return_to_a_deleted_document(box):
-    put_versions(box.dav, "a.txt", b"1")
-    box.dav.ok("MOVE", "a.txt", to="a.$$$")
-    put_versions(box.dav, "a.txt", b"2")
-    box.dav.ok("DELETE", "a.txt")
-    box.dav.ok("DELETE", "a.$$$")
-    assert box.histories() == {"a.$$$": [b"1"], "a.txt": [b"2"]}
-
-
-@pytest.mark.parametrize(
-    ("deleted", "copy", "expected"),
-    [
-        ("a.tmp", "a.tmp", {"a.tmp": [b"deleted"], "a.txt": [b"1", b"2"]}),
-        ("a.txt", "a.$$$", {"a.txt": [b"deleted", b"1", b"2"]}),
-    ],
-)
-def test_a_save_leaves_earlier_deleted_files_under_their_names(box, deleted, copy, expected):
-    put_versions(box.dav, deleted, b"deleted")
-    box.dav.ok("DELETE", deleted)
-    put_versions(box.dav, "a.txt", b"1")
-    box.dav.ok("MOVE", "a.txt", to=copy)
-    put_versions(box.dav, "a.txt", b"2")
-    box.dav.ok("DELETE", copy)
-    assert box.histories() == expected
+    put_versions(box.dav, "new.tmp", b"2")
+    box.dav.ok("MOVE", "a.txt", to="a.tmp")
+    box.dav.ok("MOVE", "new.tmp", to="a.txt")
+    box.dav.ok("DELETE", "a.tmp")
+    deleted = {"a.tmp": [b"deleted"], "new.tmp": [b"deleted"]}
+    assert box.histories() == {"a.txt": [b"1", b"2"], **deleted}
 
 
 def test_a_safety_copy_that_cannot_return_goes_to_the_bin(box):
