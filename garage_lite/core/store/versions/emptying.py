@@ -6,6 +6,8 @@ rules keep it from removing more:
 - A file that a step finds written or deleted after the confirmation keeps its remaining versions.
 - Unfinished uploads go first, then old versions, then current ones. In this order, an interruption
   never makes an overwritten or deleted version current again.
+- Unless the whole bucket is emptied, the last content of a file that nobody has deleted stays
+  (last_content.py).
 - Locks are never bypassed. A delete marker stays while it hides a version that was not removed.
 - Emptying only the bin removes a version only on the condition that its file is still deleted.
   The extent "history" removes an old version only if it is still an old one.
@@ -32,18 +34,32 @@ from garage_lite.core.model.confirmation import LATER, Confirmation
 from garage_lite.core.model.objects import NULL_VERSION_ID
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
+from garage_lite.core.store.listing.pages import (
+    VersionEntry,
+    VersionListMarker,
+    VersionPage,
+    version_entry,
+)
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.versions.last_content import (
+    LAST_CONTENT,
+    documents_to_read,
+    histories_of,
+    last_contents,
+)
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
 
 STEP_VERSIONS: Final = 256
 """Versions read in one step. With Object Lock, each removal is a compare-and-set of its own."""
 STEP_UPLOADS: Final = 32
+_NEWEST_READ: Final = 3
+"""A last content is at most this far down, below a delete marker and an empty version, once the
+other entries above it have been removed."""
 EXAMPLES_MAX: Final = 10
 """Maximum kept versions that a report names."""
 Extent = Literal["all", "bin", "history"]
@@ -73,7 +89,7 @@ class EmptyingReport:
     delete_markers: int = 0
     uploads: int = 0
     kept: int = 0
-    """Versions whose removal was refused."""
+    """Versions that were chosen, but had to stay."""
     kept_size: int = 0
     examples: list[KeptVersion] = field(default_factory=list)
 
@@ -99,14 +115,16 @@ class Verdict(Enum):
     """It stays, because it is outside the extent."""
     CHANGED_LATER = auto()
     """It stays, because its file was written or deleted after the confirmation."""
+    LAST_CONTENT = auto()
+    """It stays, because its file is empty or missing after a save."""
 
 
 class Removals(NamedTuple):
     """The decision about one page."""
 
     to_remove: list[VersionEntry]
-    to_report: list[VersionEntry]
-    """Versions with data that stay because their file changed after the confirmation."""
+    to_report: list[KeptVersion]
+    """Versions with data that stay although the owner has chosen them."""
 
 
 class PagePlanner:
@@ -117,9 +135,11 @@ class PagePlanner:
         listed: Sequence[VersionEntry],
         extent: Extent,
         is_after_confirmation: Callable[[VersionEntry], bool],
+        last_contents: Sequence[VersionEntry] = (),
     ) -> None:
-        """`listed` has the page's entries, and the newest two entries of each of its keys."""
+        """`listed` has the page's entries, and at least the newest two of each of its keys."""
         self._extent = extent
+        self._last_contents = {(entry.key, entry.timestamp) for entry in last_contents}
         self._is_after_confirmation = is_after_confirmation
         self._current = {entry.key: entry for entry in listed if entry.is_latest}
         self._in_bin = {
@@ -141,6 +161,8 @@ class PagePlanner:
         # Both are checked, because a rename can put a version below one that has not changed.
         if self._is_after_confirmation(current) or self._is_after_confirmation(entry):
             return Verdict.CHANGED_LATER
+        if (entry.key, entry.timestamp) in self._last_contents:
+            return Verdict.LAST_CONTENT
         return Verdict.REMOVE
 
     def plan_old(self, entries: Sequence[VersionEntry]) -> Removals:
@@ -149,15 +171,17 @@ class PagePlanner:
         The newest version of a deleted file is not reported here, because `plan_current` does that.
         """
         removals = self._plan([entry for entry in entries if not entry.is_latest])
-        to_report = [entry for entry in removals.to_report if entry != self._in_bin.get(entry.key)]
+        to_report = [
+            kept for kept in removals.to_report if kept.entry != self._in_bin.get(kept.entry.key)
+        ]
         return Removals(removals.to_remove, to_report)
 
     def plan_current(self, entries: Sequence[VersionEntry]) -> Removals:
         """Decide about the current versions and current delete markers among these entries.
 
         A delete marker above another entry stays, since removing it could bring a file back. Files
-        that were deleted after the confirmation are reported in this last phase, because it also
-        meets those that were deleted during the previous one.
+        that stay in the bin are reported in this last phase, because it also meets those that were
+        deleted during the previous one.
         """
         keys_with_old_entries = {entry.key for entry in entries if not entry.is_latest}
         candidates = []
@@ -166,8 +190,8 @@ class PagePlanner:
             if entry.is_latest and not hides_entry:
                 candidates.append(entry)
         removals = self._plan(candidates)
-        deleted_later = self._plan(list(self._in_bin.values())).to_report
-        return Removals(removals.to_remove, removals.to_report + deleted_later)
+        staying_in_bin = self._plan(list(self._in_bin.values())).to_report
+        return Removals(removals.to_remove, removals.to_report + staying_in_bin)
 
     def _plan(self, entries: Sequence[VersionEntry]) -> Removals:
         """Sort entries by their verdicts. A delete marker that stays is not reported."""
@@ -177,7 +201,9 @@ class PagePlanner:
             if verdict is Verdict.REMOVE:
                 removals.to_remove.append(entry)
             elif verdict is Verdict.CHANGED_LATER and not entry.is_marker:
-                removals.to_report.append(entry)
+                removals.to_report.append(KeptVersion(entry, LATER))
+            elif verdict is Verdict.LAST_CONTENT:
+                removals.to_report.append(KeptVersion(entry, LAST_CONTENT))
         return removals
 
 
@@ -262,14 +288,30 @@ class Emptying:
         """Return the planner of a page.
 
         If the page's first key began on an earlier one, its newest entries are read again. They
-        show whether the file is deleted, and whether it has changed since the confirmation.
+        show whether the file is deleted, whether it has changed since the confirmation, and whether
+        its last content has been kept already.
         """
         if entries and not entries[0].is_latest:
             key = entries[0].key
-            newest = await page_after(self._listing, self._bucket.id, START, prefix=key, limit=2)
-            entries = newest.entries + entries
+            newest = await page_after(self._listing, self._bucket.id, START, key, _NEWEST_READ)
+            entries = [entry for entry in newest.entries if entry.key == key] + entries
         clock = self._objects.storage.clock
-        return PagePlanner(entries, extent, lambda entry: self._confirmed.is_recent(entry, clock))
+        kept = [] if extent == "all" else await self._last_contents(entries)
+        return PagePlanner(
+            entries, extent, lambda entry: self._confirmed.is_recent(entry, clock), kept
+        )
+
+    async def _last_contents(self, listed: Sequence[VersionEntry]) -> list[VersionEntry]:
+        """Return those of the listed versions that hold the last content of a file."""
+
+        async def current_entry(key: bytes) -> VersionEntry | None:
+            newest = await self._objects.newest(self._bucket.id, key)
+            return None if newest is None else version_entry(key, newest, is_latest=True)
+
+        histories = histories_of(listed)
+        reads = map_bounded(current_entry, [(key,) for key in documents_to_read(histories)])
+        documents = {entry.key: entry async for entry in reads if entry is not None}
+        return last_contents(histories, documents)
 
     async def _abort_uploads(self) -> bool:
         """Abort a page of uploads, and return whether another page is worth reading."""
@@ -287,8 +329,8 @@ class Emptying:
 
     async def _carry_out(self, removals: Removals, extent: Extent) -> None:
         """Remove the chosen entries under the bucket's present settings, and report the results."""
-        for entry in removals.to_report:
-            self.report.add_kept(entry, CallerError(LATER))
+        for entry, reason in removals.to_report:
+            self.report.add_kept(entry, CallerError(reason))
         if not removals.to_remove:
             return
         self._bucket = await self._catalog.confirmed_bucket(self._bucket.id)

@@ -19,6 +19,10 @@ def planner_for(entries, extent):
     return PagePlanner(entries, extent, lambda entry: entry.mtime_ms > CONFIRMED_AT)
 
 
+def reported_times(plan):
+    return times(kept.entry for kept in plan.to_report)
+
+
 OLD_PHASE = {
     "all": ("all", [file(3), marker(2), file(1)], [2, 1], []),
     "history": ("history", [file(2), file(1)], [1], []),
@@ -34,7 +38,7 @@ OLD_PHASE = {
 def test_old_versions(extent, versions, removed, reported):
     entries = listed(b"key", *versions)
     plan = planner_for(entries, extent).plan_old(entries)
-    assert (times(plan.to_remove), times(plan.to_report)) == (removed, reported)
+    assert (times(plan.to_remove), reported_times(plan)) == (removed, reported)
 
 
 CURRENT_PHASE = {
@@ -53,7 +57,7 @@ CURRENT_PHASE = {
 def test_current_versions(extent, versions, removed, reported):
     entries = listed(b"key", *versions)
     plan = planner_for(entries, extent).plan_current(entries)
-    assert (times(plan.to_remove), times(plan.to_report)) == (removed, reported)
+    assert (times(plan.to_remove), reported_times(plan)) == (removed, reported)
 
 
 def test_nothing_is_removed_from_a_key_whose_current_version_is_unknown():

@@ -1,0 +1,213 @@
+"""What a person deletes on a drive is in the bin, and freeing space keeps a file's last content."""
+
+from contextlib import closing
+
+import pytest
+
+from garage_lite.core.errors import DiskFull
+from garage_lite.core.store.files.tree import Tree
+from garage_lite.core.store.versions import emptying
+from garage_lite.web.admin.handlers.versioning import empty_some
+from tests.sim.folders.simulated import store_of
+from tests.web.console.dav.simulated import BUCKET, Box
+
+HOUR_US = 3600 * 10**6
+HIDDEN = ".fuse_hidden0000000d00000001"
+PEOPLES_NAMES = [
+    "Notes",
+    "Tax return 2026",
+    "budget.ods.2026",
+    "budget.ods.old",
+    "budget.bak",
+    "Backup of budget.ods",
+    "budget.part",
+    "4913",
+    "AB123456",
+]
+
+
+def send(dav, steps):
+    """Send requests such as "PUT a text, MOVE a a~, PUT a". A PUT without a text is empty."""
+    for step in steps.split(", "):
+        method, name, *rest = step.split()
+        if method == "MOVE":
+            dav.ok(method, name, to=rest[0])
+        else:
+            dav.ok(method, name, "".join(rest).encode())
+
+
+def in_bin(box):
+    current = box.keys()
+    return {key: history for key, history in box.histories().items() if key not in current}
+
+
+# --- deletions
+
+
+@pytest.mark.parametrize("has_successor", [False, True])
+@pytest.mark.parametrize("name", PEOPLES_NAMES)
+def test_a_renamed_file_goes_to_the_bin_with_its_name_and_history(box, name, has_successor):
+    send(box.dav, "PUT budget.ods 1, PUT budget.ods 2")
+    box.dav.ok("MOVE", "budget.ods", to=name)
+    if has_successor:
+        send(box.dav, "PUT budget.ods other")
+    box.dav.ok("DELETE", name)
+    assert in_bin(box) == {name: [b"1", b"2"]}
+    assert box.histories().get("budget.ods") == ([b"other"] if has_successor else None)
+
+
+@pytest.mark.parametrize("name", PEOPLES_NAMES)
+def test_a_renamed_file_that_is_replaced_stays_in_its_own_history(box, name):
+    for content in (b"1", b"2"):
+        box.dav.ok("PUT", "budget.ods", content)
+        box.dav.ok("MOVE", "budget.ods", to=name)
+    assert box.histories() == {name: [b"1", b"2"]}
+
+
+@pytest.mark.parametrize("step_us", [HOUR_US, -2 * HOUR_US], ids=["later", "clock set back"])
+def test_a_safety_copy_that_outlasts_its_save_goes_to_the_bin(box, step_us):
+    send(box.dav, "PUT a 1, MOVE a a~, PUT a 2")
+    box.clock.skew_us += step_us
+    send(box.dav, "DELETE a~")
+    assert in_bin(box) == {"a~": [b"1"]}
+
+
+def test_a_safety_copy_that_another_device_deletes_goes_to_the_bin(box):
+    send(box.dav, "PUT a 1, MOVE a a~, PUT a 2")
+    send(box.drive(key=box.new_key()), "DELETE a~")
+    assert in_bin(box) == {"a~": [b"1"]}
+
+
+def test_a_save_may_upload_after_it_has_deleted_its_safety_copy(box):
+    send(box.dav, "PUT a 1, MOVE a a~, DELETE a~, PUT a 2")
+    assert box.histories() == {"a": [b"1", b"2"]}
+
+
+def test_an_empty_backup_goes_to_the_bin(box):
+    send(box.dav, "PUT a.bak, DELETE a.bak")
+    assert in_bin(box) == {"a.bak": [b""]}
+
+
+def test_a_file_that_is_deleted_while_open_is_in_the_bin_under_its_name(box):
+    send(box.dav, f"PUT a 1, PUT a 2, MOVE a {HIDDEN}, DELETE {HIDDEN}")
+    assert box.keys() == []
+    assert in_bin(box) == {"a": [b"1", b"2"]}
+
+
+@pytest.mark.parametrize("later", ["PUT a 2", "PUT a 2, DELETE a"])
+def test_a_file_that_is_deleted_while_open_hides_no_later_one(box, later):
+    send(box.dav, f"PUT a 1, MOVE a {HIDDEN}, {later}, DELETE {HIDDEN}")
+    assert box.histories() == {"a": [b"2"], HIDDEN: [b"1"]}
+
+
+def test_a_file_that_takes_the_name_of_a_hidden_one_during_its_deletion_stays(box):
+    send(box.dav, f"PUT a 1, MOVE a {HIDDEN}")
+    box.before(Tree, "rename", lambda: box.write("a", b"2"))
+    send(box.dav, f"DELETE {HIDDEN}")
+    assert (box.keys(), in_bin(box)) == (["a"], {HIDDEN: [b"1"]})
+
+
+def test_a_hidden_file_that_is_written_under_its_name_again_stays(box):
+    send(box.dav, f"PUT a 1, MOVE a {HIDDEN}")
+    box.before(Tree, "delete", lambda: box.write("a", b"2"))
+    assert box.dav.status("DELETE", HIDDEN) == 423
+    assert box.dav.ok("GET", "a").body == b"2"
+
+
+def test_a_hidden_file_with_a_long_history_is_deleted_where_it_is(box):
+    send(box.dav, "PUT a 1, " * 17 + f"MOVE a {HIDDEN}, DELETE {HIDDEN}")
+    assert in_bin(box) == {HIDDEN: [b"1"] * 17}
+
+
+def test_a_hidden_file_is_not_renamed_where_there_is_no_bin():
+    with closing(Box(versions=False)) as box:
+        send(box.dav, f"PUT a 1, MOVE a {HIDDEN}")
+        box.fail(Tree, "rename", AssertionError("renamed"))
+        send(box.dav, f"DELETE {HIDDEN}")
+        assert box.histories() == {}
+
+
+# --- freeing space
+
+
+def free_space(box, extent):
+    """Return the keys that the report names as kept."""
+    node, after, kept = box.node, None, []
+    context = store_of(node, storage=node.storage, buckets=node.buckets)
+    box.sleep(1)
+    while True:
+        report = box.run(empty_some(context, node.catalog.resolve(BUCKET), after, extent))
+        assert all("last content" in each["reason"] for each in report["keptExamples"])
+        kept += [each["key"] for each in report["keptExamples"]]
+        if (after := report["next"]) is None:
+            return kept
+
+
+FAILED_SAVES = {
+    "emptied in place": ("PUT a", {"a": [b"last", b""]}),
+    "emptied several times": ("PUT a, PUT a, PUT a", {"a": [b"last", b""]}),
+    "deleted and created": ("DELETE a, PUT a", {"a": [b"last", b""]}),
+    "Vim on davfs2": ("MOVE a a~, PUT a, DELETE a~", {"a": [b"last", b""]}),
+    "Vim on rclone": ("MOVE a a~, DELETE a~", {"a": [b"last"]}),
+    "moved aside twice": ("PUT a, MOVE a a~, DELETE a~", {"a": [b"last", b""]}),
+    "a backup": ("MOVE a a.bak, PUT a, DELETE a.bak", {"a": [b""], "a.bak": [b"last"]}),
+}
+"""The requests that come before the refused upload, and what must stay."""
+
+
+@pytest.mark.parametrize("page", [2, 3, 256])
+@pytest.mark.parametrize(("steps", "expected"), FAILED_SAVES.values(), ids=FAILED_SAVES)
+def test_freeing_space_keeps_the_last_content(box, monkeypatch, steps, expected, page):
+    monkeypatch.setattr(emptying, "STEP_VERSIONS", page)
+    send(box.dav, f"PUT a first, PUT a second, PUT a last, {steps}")
+    send(box.dav, "PUT a2 1, PUT a2 2, PUT b 1, DELETE b")
+    for _ in range(2):
+        reported = free_space(box, "history")
+        assert box.histories() == expected | {"a2": [b"2"]}
+        assert set(reported) == {key for key in expected if b"last" in expected[key]}
+        assert len(reported) == (2 if steps == FAILED_SAVES["moved aside twice"][0] else 1)
+
+
+@pytest.mark.parametrize("placeholder", ["", "PUT a, "])
+def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeholder):
+    send(box.dav, f"PUT a first, PUT a last, MOVE a a~, {placeholder}PUT b")
+    box.fail(Tree, "rename", DiskFull())
+    send(box.dav, "DELETE a~")
+    for _ in range(2):
+        assert free_space(box, "bin") == ["a~"]
+        assert box.histories()["a~"] == [b"last"]
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ("PUT a, PUT a saved", {"a": [b"saved"]}),
+        ("PUT a, DELETE a", {}),
+        ("MOVE a a~, DELETE a~, PUT a saved", {"a": [b"saved"]}),
+        ("MOVE a a~, DELETE a~, PUT a saved, DELETE a", {}),
+        ("MOVE a a~, MOVE a~ a, DELETE a", {}),
+        ("MOVE a a~, PUT a saved, MOVE a a.tmp, DELETE a~", {"a.tmp": [b"saved"]}),
+        ("MOVE a a.bak, DELETE a.bak", {}),
+        ("MOVE a a.bak, PUT a saved, DELETE a.bak", {"a": [b"saved"]}),
+        ("MOVE a a.bak, MOVE a.bak b, PUT b, DELETE b, PUT a", {"a": [b""]}),
+        ("MOVE a b, PUT a, DELETE b", {"a": [b""]}),
+    ],
+)
+def test_freeing_space_removes_what_is_no_last_content(box, steps, expected):
+    send(box.dav, f"PUT a first, PUT a last, {steps}")
+    assert free_space(box, "history") == []
+    assert box.histories() == expected
+
+
+def test_freeing_space_removes_what_a_move_to_another_bucket_has_left(box):
+    box.add_bucket("other")
+    send(box.dav, "PUT b 1, MOVE b a, MOVE a c, MOVE c a")
+    send(box.drive(top=""), "MOVE bucket/a other/a")
+    assert free_space(box, "bin") == []
+    assert box.histories() == {}
+
+
+def test_emptying_a_whole_bucket_keeps_no_last_content(box):
+    send(box.dav, "PUT a last, PUT a")
+    assert free_space(box, "all") == []
+    assert box.entries() == []
