@@ -1,7 +1,8 @@
 """Logs a drive in with an access key, and limits the attempts to guess a secret.
 
 Both Basic and Digest are offered, because Windows refuses Basic without TLS, and Office refuses it
-altogether. Basic sends the secret itself, so it works only with TLS or in the home network.
+altogether. Basic sends the secret itself, so it works only with TLS or in the home network. A
+client that is known to fail with one of the two is offered only the other.
 """
 
 from __future__ import annotations
@@ -44,6 +45,29 @@ def credentials_of(request: web.BaseRequest) -> Credentials | None:
 
 def is_upload(request: web.BaseRequest) -> bool:
     return request.method == "PUT" and request.body_exists
+
+
+def _needs_basic(request: web.BaseRequest) -> bool:
+    """Return whether a client names itself as one that can't use Digest.
+
+    gvfs can't repeat a PUT after a stale nonce, so it would lose that save. Dart's webdav_client
+    signs only the part of a path that follows the drive's address.
+    """
+    return request.headers.get("User-Agent", "").startswith(("gvfs/", "Dart/"))
+
+
+def _is_sent_by_dart(request: web.BaseRequest) -> bool:
+    """Return whether the headers are as Dart writes them, even if an app sets its own User-Agent.
+
+    webdav_client stops at an answer with two challenges. Other libraries that write `host` in lower
+    case put it first, as Node.js does, or send `Accept: */*`, as Rust's reqwest does.
+    """
+    later_names = [name for name, _value in request.raw_headers[1:]]
+    return (
+        b"host" in later_names
+        and request.headers.get("Accept-Encoding") == "gzip"
+        and request.headers.get("Accept") != "*/*"
+    )
 
 
 def _address_of(request: web.BaseRequest) -> str | None:
@@ -163,12 +187,13 @@ class Logins:
         self, request: web.BaseRequest, code: str, text: str = _LOG_IN, *, is_stale: bool = False
     ) -> DavError:
         """Return a 401 that offers the schemes which this client can use, or a 403 if none."""
+        offers_basic = not is_microsoft(request.headers) and await self._allows_basic(request)
+        # The form of the headers proves nothing, so it never leaves a client without an offer.
+        takes_one_offer = offers_basic and _is_sent_by_dart(request)
         offers = []
-        # gvfs can't repeat a PUT after a stale nonce, so with Digest it would lose that save.
-        is_gvfs = request.headers.get("User-Agent", "").startswith("gvfs/")
-        if not is_gvfs:
+        if not _needs_basic(request) and not takes_one_offer:
             offers.append(self._digest_offer(request, is_stale=is_stale))
-        if not is_microsoft(request.headers) and await self._allows_basic(request):
+        if offers_basic:
             offers.append(f'Basic realm="{REALM}"')
         if not offers:
             return DavError(403, _NEEDS_TLS, "BasicNeedsTls")
