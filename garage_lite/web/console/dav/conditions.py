@@ -66,7 +66,7 @@ def allows_change(header: Header, name: Name) -> bool:
     condition = read_condition(header)
     if condition is None:
         return True
-    if name.is_folder:  # It has no ETag, so only `*` matches it.
+    if name.is_folder:  # Its ETag differs in each listing, so only `*` matches it.
         return condition.if_match in (None, ANY) and condition.if_none_match != ANY
     if name.version is None:
         return condition.if_match is None

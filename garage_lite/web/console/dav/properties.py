@@ -1,11 +1,15 @@
 """The properties of files and folders, and the XML in which PROPFIND and PROPPATCH report them.
 
 A property's name is its namespace, a space and its local name, as the XML parser returns it.
+
+The store does not know when a folder has last changed. Sync programs skip a folder whose ETag or
+date is the same as before, so every answer shows a folder as changed just now.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from hashlib import blake2b
 from typing import Final, NamedTuple
 
 from garage_lite.core.model.file_dates import file_date_ms
@@ -37,7 +41,7 @@ class Entry(NamedTuple):
     href: str
     key: bytes
     date_ms: int
-    """A folder has no date, and shows that of its bucket's creation."""
+    """For a folder, the creation of its bucket."""
     size: int = 0
     etag: str = ""
     is_folder: bool = False
@@ -46,16 +50,33 @@ class Entry(NamedTuple):
 Getter = Callable[[Entry], str | None]
 """Returns the XML content of one property, or None if the entry does not have it."""
 
-ENTRY_GETTERS: Final[Mapping[str, Getter]] = {
-    DAV + "resourcetype": lambda entry: "<D:collection/>" if entry.is_folder else "",
-    DAV + "getcontentlength": lambda entry: None if entry.is_folder else str(entry.size),
-    DAV + "getlastmodified": lambda entry: http_date(entry.date_ms // 1000),
-    DAV + "creationdate": lambda entry: f"{iso_date(entry.date_ms)[:19]}Z",
-    DAV + "getetag": lambda entry: None if entry.is_folder else f'"{entry.etag}"',
-    DAV + "getcontenttype": lambda entry: None if entry.is_folder else media_type(None, entry.key),
-    DAV + "supportedlock": lambda entry: SUPPORTED_LOCKS,
-}
-"""The properties that follow from the entry alone."""
+
+def entry_getters(now_ms: int, salt: bytes) -> dict[str, Getter]:
+    """Return the getters that need only an entry. Each answer must have its own random `salt`."""
+
+    def modified(entry: Entry) -> str:
+        return http_date((now_ms if entry.is_folder else entry.date_ms) // 1000)
+
+    def etag(entry: Entry) -> str:
+        if entry.is_folder:
+            return f'"{blake2b(entry.href.encode(), digest_size=8, key=salt).hexdigest()}"'
+        return f'"{entry.etag}"'
+
+    def content_type(entry: Entry) -> str | None:
+        return None if entry.is_folder else media_type(None, entry.key)
+
+    return {
+        DAV + "resourcetype": lambda entry: "<D:collection/>" if entry.is_folder else "",
+        DAV + "getcontentlength": lambda entry: None if entry.is_folder else str(entry.size),
+        DAV + "getlastmodified": modified,
+        DAV + "creationdate": lambda entry: f"{iso_date(entry.date_ms)[:19]}Z",
+        DAV + "getetag": etag,
+        DAV + "getcontenttype": content_type,
+        DAV + "supportedlock": lambda entry: SUPPORTED_LOCKS,
+    }
+
+
+ENTRY_PROPERTIES: Final = tuple(entry_getters(0, b""))
 
 
 def entry_of(target: Target, name: Name) -> Entry:
@@ -111,7 +132,7 @@ class Query(NamedTuple):
         if prop is None:
             names = [*_USUAL, *names]
             if depth == "0":  # The answer has only one entry, so its length does not matter.
-                names += [*ENTRY_GETTERS, LOCKS]
+                names += [*ENTRY_PROPERTIES, LOCKS]
         return cls(
             tags={name: tag_of(name) for name in names},
             reports_missing=prop is not None,

@@ -22,7 +22,6 @@ from garage_lite.core.tasks import yielding
 from garage_lite.web.admin.handlers.statistics import free_data_bytes
 from garage_lite.web.console.dav.locking import lock_xml
 from garage_lite.web.console.dav.properties import (
-    ENTRY_GETTERS,
     FREE_BYTES,
     LOCKS,
     MULTISTATUS_END,
@@ -31,6 +30,7 @@ from garage_lite.web.console.dav.properties import (
     Entry,
     Getter,
     Query,
+    entry_getters,
     entry_of,
 )
 from garage_lite.web.console.dav.request import XML_TYPE, DavRequest, full_path_of, is_finder
@@ -85,6 +85,8 @@ class _Listing:
     def __init__(self, request: DavRequest, query: Query) -> None:
         self._request = request
         self._query = query
+        storage = request.node.admin.storage
+        self._getters = entry_getters(storage.clock.now_ms(), storage.entropy.token(16))
         asks_for_usage = FREE_BYTES in query.tags or USED_BYTES in query.tags
         # Since macOS 15.4, Finder takes 90 seconds to mount a drive that has these properties.
         self._shows_usage = asks_for_usage and not is_finder(request.http.headers)
@@ -116,7 +118,7 @@ class _Listing:
     async def _pages_of_top(self, depth: str) -> AsyncIterator[_Page]:
         """Yield the top of the drive, and then the buckets as its folders."""
         request = self._request
-        getters = dict(ENTRY_GETTERS)
+        getters = dict(self._getters)
         if self._shows_usage:
             buckets = await _visible_buckets(request)
             measured = _measured_at_top(list(buckets.values()), request.key)
@@ -134,7 +136,7 @@ class _Listing:
     async def _pages_of(self, target: Target, name: Name, depth: str) -> AsyncIterator[_Page]:
         """Yield a file or folder itself, and then what the folder holds down to this depth."""
         request = self._request
-        getters = {**ENTRY_GETTERS, LOCKS: _locks_getter(request, target.bucket, name.files)}
+        getters = {**self._getters, LOCKS: _locks_getter(request, target.bucket, name.files)}
         if self._shows_usage:
             getters |= await _usage_getters(request, [name.files])
         yield _Page([entry_of(target, name)], getters)

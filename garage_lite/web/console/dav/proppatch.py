@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.console.dav.errors import DavError
 from garage_lite.web.console.dav.properties import (
-    ENTRY_GETTERS,
+    ENTRY_PROPERTIES,
     FREE_BYTES,
     LOCKS,
     MULTISTATUS_END,
@@ -35,7 +35,7 @@ _DATES: Final = (
     DAV + "getlastmodified",
     DAV + "lastmodified",
 )
-_PROTECTED: Final = {*ENTRY_GETTERS, LOCKS, FREE_BYTES, USED_BYTES} - {DAV + "creationdate"}
+_PROTECTED: Final = {*ENTRY_PROPERTIES, LOCKS, FREE_BYTES, USED_BYTES} - {DAV + "creationdate"}
 """The node computes these, so an attempt to change them is refused."""
 
 
