@@ -238,7 +238,7 @@ def kid(home):
         (".sync/version.txt", 404, "at the top"),
         ("family/backup.tar", 403, "in this folder"),
         ("family/locks/x.json", 403, "in this folder"),
-        ("later/backup.tar", 403, "in this folder"),
+        ("later/Kids", 403, "in this folder"),
         ("zoe-private/x.json", 403, "in this folder"),
     ],
 )
