@@ -99,12 +99,12 @@ function extents(counts, onlyExisting) {
     history: [t("bin.history"), t("bin.history_hint", { n, old: oldVersions - n, size: bytes(oldBytes) })],
   };
   if (onlyExisting && !n) delete options.bin;
-  if (onlyExisting && !oldVersions && oldUploads) delete options.history;
+  if (onlyExisting && oldVersions === n && (n || oldUploads)) delete options.history;
   if (oldUploads) {
     const hint = t("freeing.uploads_hint", { n: oldUploads, size: bytes(oldUploadBytes) });
     options.uploads = [t("freeing.uploads"), hint];
   }
-  const legend = t(options.history ? "bin.warning" : "freeing.warning");
+  const legend = t(options.bin || options.history ? "bin.warning" : "freeing.warning");
   return html`<${Options} legend=${legend} name="extent" options=${options} />`;
 }
 

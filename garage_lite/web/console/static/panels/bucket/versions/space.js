@@ -7,7 +7,7 @@ import { Title } from "../../../parts/title.js";
 import { to } from "../../../router.js";
 import { bytes, t } from "../../../texts.js";
 import { isReadOnly, seesVersions } from "../../../user.js";
-import { html } from "../../../view.js";
+import { html, useRef } from "../../../view.js";
 import { titleOf } from "../name.js";
 import { Empty } from "./empty.js";
 import { countOldUploads, OLD_UPLOADS, sumOf, usageText, withUsage } from "./usage.js";
@@ -57,8 +57,19 @@ export function SpaceSummary({ detail: { account, bucketId } }) {
     ${all.some(canBeFreed) && link}</div>`}<//>`;
 }
 
+/** A reload keeps the order of the buckets, because a dialog is not modal once its row moves. */
+function useSpace(query) {
+  const places = useRef(new Map()).current;
+  const fetchInOrder = async (signal) => {
+    const buckets = await fetchSpace(signal, Object.fromEntries(query));
+    for (const { id } of buckets) if (!places.has(id)) places.set(id, places.size);
+    return buckets.sort((a, b) => places.get(a.id) - places.get(b.id));
+  };
+  return useQuery(fetchInOrder, [query]);
+}
+
 export function Space({ query }) {
-  const result = useQuery((signal) => fetchSpace(signal, Object.fromEntries(query)), [query]);
+  const result = useSpace(query);
   const row = (
     bucket,
   ) => html`<li key=${bucket.id}><${Row} buckets=${[bucket]} reload=${result.reload}>
