@@ -91,6 +91,20 @@ def test_other_actions_of_the_same_rules_stay(cli, owner):
     assert rules_of(owner, "shared") == [first, second]
 
 
+def test_a_changed_filter_does_not_keep_the_old_form(cli, owner):
+    expire = {"Expiration": {"Days": 9}}
+    create(owner, "forms", [rule(name, Prefix="p/", **expire) for name in "abc"])
+    filters = {
+        "a": {"Prefix": "q/"},
+        "b": {"And": {"Prefix": "p/", "ObjectSizeLessThan": 9}},
+        "c": {},
+    }
+    rules = [rule(name, Filter=each, **expire) for name, each in filters.items()]
+    bucket = json.loads(cli("bucket info forms --json"))["id"]
+    cli(f"json-api UpdateBucket '{json.dumps({'id': bucket, 'body': {'lifecycleRules': rules}})}'")
+    assert rules_of(owner, "forms") == rules
+
+
 def test_a_vault_stays_a_vault(cli):
     before = json.loads(cli("bucket vault safe --days 9 --json"))["bucket"]
     assert "aborted 7 days" in cli("bucket expire-uploads safe")

@@ -18,6 +18,7 @@ from garage_lite.web.admin.handlers.workers import LIFECYCLE
 from tests.support.objects import get, open_upload, put_part
 from tests.web.admin.versioned_bucket import Versioned
 
+pytestmark = pytest.mark.tier("medium")
 DAY_US = 86_400_000_000
 
 
