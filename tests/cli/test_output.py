@@ -277,9 +277,9 @@ def test_bucket_info_adds_up_the_pages_of_old_uploads(node: FakeNode, cli: Cli) 
         "more": {"oldUploads": 1, "oldUploadBytes": 4000, "next": None},
     }
     node.answers["GetBucketUploadUsage"] = lambda query: pages[query.get("after")]
-    node.answers["GetBucketInfo"] = bucket(unfinishedUploads=4, unfinishedMultipartUploads=4)
+    node.answers["GetBucketInfo"] = bucket_info(unfinishedUploads=4, unfinishedMultipartUploads=4)
     assert "idle for 7 days: 3 (7.0 kB)" in " ".join(cli("bucket", "info", "photos")[1].split())
-    node.answers["GetBucketInfo"] = bucket()
+    node.answers["GetBucketInfo"] = bucket_info()
     assert "idle" not in cli("bucket", "info", "photos")[1]
 
 
