@@ -74,14 +74,6 @@ class Environment:
             secure = scheme.rpartition(",")[2].strip().lower() == "https"
         return Origin(address, secure)
 
-    def trusts(self, connection: HasTransport) -> bool:
-        """Return whether a connection is open and comes from a trusted proxy."""
-        if connection.transport is None:
-            return False
-        info = connection.transport.get_extra_info
-        _origin, trusted = self._of_connection(info("peername"), info("sslcontext") is None)
-        return trusted
-
     def logged_address(self, connection: Connection, headers: CIMultiDictProxy[str]) -> str:
         """Return the client's IP address, UNIX or UNKNOWN_ADDRESS, even if the client has gone.
 

@@ -161,7 +161,7 @@ class Drive:
             try:
                 return await handler(dav_request)
             except REFUSALS_OF_PLACE as error:
-                refusal = await explained(error, dav_request, self._console, request)
+                refusal = await explained(error, dav_request)
                 if refusal is None:
                     raise
                 raise refusal from error

@@ -26,7 +26,6 @@ from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.core.workers.folders.tasks import FolderServices
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.web.admin.request_log import ADDRESS
-from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.dav.service import Drive
 from tests.sim.folders.simulated import accounts_of, store_of
 from tests.sim.harness.cluster import Cluster
@@ -134,7 +133,6 @@ class _Console:
         self.clock = machine.clock
         self.files = machine.files
         self.entropy = SimEntropy()
-        self.origin_check = OriginCheck(())
 
         async def get_jobs():
             return jobs

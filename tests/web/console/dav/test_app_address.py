@@ -2,13 +2,12 @@
 
 import json
 from itertools import count
-from types import SimpleNamespace
 from urllib.parse import unquote
 
 import pytest
 
 from tests.e2e.browser import PASSWORD
-from tests.web.console.dav.client import OFFICE, Dav, lock_body
+from tests.web.console.dav.client import Dav, lock_body
 from tests.web.console.visitor import Visitor, with_space
 
 ADVICE = "If you are setting up an app"
@@ -95,7 +94,8 @@ class Home:
         app, name = Dav(self.node, key, unquote(path)), f"App {next(_NUMBERS)}"
         assert app.status("MKCOL", f"{name}/") == 201
         assert app.status("PUT", f"{name}.tar", b"x") == 201
-        assert message(Dav(self.node, key).call("PUT", "backup.tar", b"x")).endswith(f": {url}")
+        refusal = message(Dav(self.node, key).call("PUT", "backup.tar", b"x"))
+        assert refusal.endswith(f"must end with /dav/{path}")
 
     def check_no_address(self, key):
         shown = self.shown(key)
@@ -225,7 +225,7 @@ def kid(home):
     key = home.drive(home.person(write=["family/Kids/", "plain/Mine/"], read=["later/"]))
     dav = Dav(home.node, key)
     dav.ok("PUT", "family/Kids/a", b"a")
-    return SimpleNamespace(dav=dav, url=f"{home.origin}/dav/family/Kids/")
+    return dav
 
 
 @pytest.mark.parametrize("method", ["PUT", "MKCOL", "LOCK", "MOVE", "COPY"])
@@ -244,16 +244,16 @@ def kid(home):
 )
 def test_a_misplaced_write_names_the_address(kid, method, path, status, reason):
     if method in ("MOVE", "COPY"):
-        reply = kid.dav.call(method, "family/Kids/a", to=path)
+        reply = kid.call(method, "family/Kids/a", to=path)
     else:
-        reply = kid.dav.call(method, path, {"PUT": b"x", "LOCK": lock_body()}.get(method))
+        reply = kid.call(method, path, {"PUT": b"x", "LOCK": lock_body()}.get(method))
     text = message(reply)
-    assert reply.status == status and reason in text and text.endswith(f": {kid.url}")
+    assert reply.status == status and reason in text and text.endswith(" /dav/family/Kids/")
     assert "<b>" not in text and "zoe" not in text and "bucket" not in text
 
 
 def test_other_refusals_keep_their_messages(home, kid):
-    dav = kid.dav
+    dav = kid
     for reply in (dav.call("DELETE", "family/"), dav.call("MOVE", "family/", to="ours/")):
         assert reply.status == 403 and "can't be deleted, renamed" in message(reply)
         assert ADVICE not in message(reply)
@@ -275,60 +275,3 @@ def test_other_refusals_keep_their_messages(home, kid):
 def test_a_read_only_key_is_refused_as_before(home):
     reply = Dav(home.node, home.drive(home.person(read=["family/"]))).call("PUT", "family/a", b"x")
     assert (reply.status, message(reply)) == (403, "Your account is not allowed to do this.")
-
-
-# --- which host
-
-PROXIED = {"Host": "box.example.org", "X_Forwarded_For": "192.168.1.9"}
-
-
-@pytest.mark.parametrize(
-    ("headers", "origin"),
-    [
-        ({"Host": "Garage.local:3903"}, "http://garage.local:3903"),
-        ({"Host": "[fd00::1]:3903"}, "http://[fd00::1]:3903"),
-        ({"Host": "box.example.org"}, None),
-        ({"Host": "<b>:80"}, None),
-        (PROXIED | {"X_Forwarded_Proto": "https"}, "https://box.example.org"),
-        (PROXIED | {"X_Forwarded_Proto": "https", "Host": "127.0.0.1:3903"}, None),
-        (PROXIED | {"X_Forwarded_Proto": "https", "Host": "localhost:3903"}, None),
-        (PROXIED | {"X_Forwarded_Proto": "https", "X_Forwarded_Host": "a.example.org"}, None),
-        (PROXIED | {"X_Forwarded_Proto": "http"}, None),
-        (PROXIED | {"Host": "box.example.org:8443"}, None),
-    ],
-)
-def test_the_full_url_is_given_only_if_it_is_certain(home, kid, headers, origin):
-    check_origin(kid.dav, "/dav/family/Kids/", origin, **headers)
-
-
-def check_origin(dav, path, origin, **headers):
-    # Digest works also where a proxy hides that the client is at home.
-    text = message(Dav(dav.node, dav.key, agent=OFFICE).call("MKCOL", "Joplin/", **headers))
-    assert text.endswith(f": {origin}{path}" if origin else f"must end with {path}"), text
-
-
-def test_the_url_on_port_80_with_tls_and_behind_configured_proxies(box):
-    plain = box.drive(top="")
-
-    def origin(dav=plain, **headers):
-        address = message(dav.call("PUT", "backup.tar", b"x", **headers)).rpartition(" ")[2]
-        assert address.endswith("/dav/bucket/")
-        return address.removesuffix("/dav/bucket/")
-
-    assert origin(Host="garage.local") == "http://garage.local"
-    secure = box.drive(top="")
-    secure.uses_tls = True
-    assert origin(secure, Host="box.example.org") == "https://box.example.org"
-
-    plain_proxy = {"Host": "box.lan:8080", "X_Forwarded_Proto": "http"}
-    assert origin(secure, **plain_proxy) == ""
-    box.console.node.s3.settings.trusted_proxies = ("127.0.0.1",)
-    assert origin(secure, **plain_proxy) == "http://box.lan:8080"
-    assert origin(secure, Host="box.lan:8080", X_Forwarded_For="192.168.1.9") == ""
-    box.console.is_fronted = lambda _: False
-    assert origin(secure, Host="box.lan", X_Forwarded_Proto="https") == ""
-
-    box.console.origin_check.set_public_url("https://box.example.org:8443")
-    for host in ("box.example.org", "box.example.org:8443"):
-        assert origin(Host=host) == "https://box.example.org:8443"
-    assert origin(Host="garage.local") == "http://garage.local"
