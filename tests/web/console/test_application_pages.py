@@ -67,4 +67,10 @@ def test_a_recipe_that_creates_a_bucket_expires_its_unfinished_uploads():
                 rule = f"garage-lite bucket expire-uploads {bucket} --days 7"
                 assert rule in rest.splitlines(), page.name
                 created.add(page.stem)
-    assert created >= {"docker-registry", "mastodon", "nextcloud", "peertube", "synapse"}
+    assert created >= {"docker-registry", "joplin", "mastodon", "nextcloud", "peertube", "synapse"}
+
+
+def test_the_overview_links_to_every_page():
+    overview = PAGES.with_suffix(".md").read_text()
+    linked = set(re.findall(r"\]\(applications/([\w-]+\.md)\)", overview))
+    assert linked == {page.name for page in PAGES.glob("*.md")}
