@@ -12,6 +12,7 @@ import csv
 import importlib.util
 import os
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -39,6 +40,8 @@ class Requirements(NamedTuple):
     """Whether the tests need the applications from PyPI (`environment.APPLICATIONS`)."""
     node_modules: bool = False
     """Whether the tests need the npm packages: the JavaScript SDK, or axe-core for the browser."""
+    joplin: bool = False
+    """Whether the tests need Joplin's command line, which is installed in `JOPLIN`."""
     from_conda: tuple[Path, ...] = ()
     """Programs from `environment.CONDA_PACKAGES`."""
     outside_selection: tuple[str, ...] = ()
@@ -116,11 +119,13 @@ REQUIREMENTS: Final = {
         libraries=("python3-boto3", "ruby-aws-sdk-s3"),
         applications=True,
         node_modules=True,
+        joplin=True,
         from_conda=(environment.MINIO_CLIENT, environment.RCLONE, environment.S3FS),
-        # WebDAV clients, and the editors that save on their drives
+        # WebDAV clients, the editors that save on their drives, and the compiler for Joplin
         outside_selection=(
             *("cadaver", "davfs2", "procps", "vim", "libreoffice-writer", "python3-uno"),
             *("dbus", "gvfs-backends", "gvfs-fuse", "libglib2.0-bin", "libreoffice-gnome"),
+            *("g++", "make"),
         ),
     ),
     # The builders install their own tools.
@@ -156,6 +161,10 @@ STANDARD_MODULES: Final = {
     "sqlite3": "libsqlite3-dev",
 }
 """What pyenv leaves out of a Python if the Debian package is absent. A node runs without them."""
+
+JOPLIN: Final = ROOT / "tests" / "clients" / "joplin"
+JOPLIN_BUILT: Final = JOPLIN / "node_modules" / ".built"
+"""Exists once Joplin can run. npm deletes it whenever it installs the packages again."""
 
 BACKGROUND_TIMEOUT_SECONDS: Final = 3600
 """Per test. A test at the lowest priority may get almost no processor time for many minutes."""
@@ -273,7 +282,7 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
     """Install what these tiers or parts need, as far as this user can.
 
     CI's `selection` has no test of the applications from PyPI, which take minutes to install,
-    and none that runs Helm, Firefox or a current s3fs.
+    and none that runs Helm, Firefox, Joplin or a current s3fs.
     """
     needs = [REQUIREMENTS[name] for name in names]
     commands = dict(COMMON_COMMANDS)
@@ -294,6 +303,27 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
             _report_missing(f"{environment.CONDA_PACKAGES[program]} is installed with micromamba")
     if any(each.node_modules for each in needs) and javascript.has_node():
         javascript.ensure_modules(ROOT / "tests" / "clients" / "node")
+    if not selection and any(each.joplin for each in needs) and javascript.has_node():
+        _ensure_joplin()
+
+
+def _ensure_joplin() -> None:
+    """Install Joplin's command line, and compile its SQLite module for the installed Node.js."""
+    prefix = Path(shutil.which("node") or "").resolve().parent.parent
+    has_headers = (prefix / "include" / "node" / "node_api.h").exists()
+    if not (has_headers and shutil.which("g++") and shutil.which("make")):
+        _report_missing("Joplin is built with g++, make and the headers of Node.js (libnode-dev)")
+        return
+    javascript.ensure_modules(JOPLIN)
+    if JOPLIN_BUILT.exists():
+        return
+    environment.say("compiling SQLite for Joplin")
+    # With these options, neither a binary nor the headers are downloaded.
+    settings = {"npm_config_build_from_source": "true", "npm_config_nodedir": str(prefix)}
+    settings["CFLAGS"] = "-O0"  # Optimizing SQLite would take minutes.
+    rebuild = ["npm", "rebuild", "sqlite3", "--ignore-scripts=false", "--loglevel=error"]
+    environment.run(rebuild, cwd=JOPLIN, settings=os.environ | settings)
+    JOPLIN_BUILT.touch()
 
 
 def _report_missing(remedy: str) -> None:

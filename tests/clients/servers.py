@@ -10,12 +10,12 @@ from tests.clients.pages import shown
 from tests.support.process import Key, NodeProcess
 
 
-def follow_page(node: NodeProcess, page: str) -> Site:
-    """Run the page's first commands, and return the key that they create.
+def follow_page(node: NodeProcess, page: str, number: int = 0) -> Site:
+    """Run the page's block of commands at index `number`, and return the key that they create.
 
     The endpoint has a host name, because SDKs use path style for an IP address in any case.
     """
-    commands = [shlex.split(line) for line in shown(page, "sh").splitlines()]
+    commands = [shlex.split(line) for line in shown(page, "sh", number).splitlines()]
     for program, *words in commands:
         assert program == "garage-lite"
         node.cli(*words)

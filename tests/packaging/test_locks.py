@@ -35,7 +35,7 @@ def test_the_tests_run_with_the_versions_of_a_release():
     assert wheels.versions("run").items() <= wheels.versions("test").items()
 
 
-@pytest.mark.parametrize("name", ["tests/clients/node", "tests/javascript"])
+@pytest.mark.parametrize("name", ["tests/clients/node", "tests/clients/joplin", "tests/javascript"])
 def test_an_npm_lock_is_current_and_names_no_registry(name):
     directory = ROOT / name
     wanted = json.loads((directory / "package.json").read_text())["dependencies"]
