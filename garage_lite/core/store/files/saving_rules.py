@@ -34,7 +34,9 @@ _SAVE_US: Final = 3_600_000_000
 """A save ends within this time. It may have to upload a large document after its first rename."""
 
 
-def _is_hidden_by_libfuse(path: bytes) -> bool:
+def is_hidden_by_libfuse(path: bytes) -> bool:
+    """libfuse gives an open file such a name in its folder when it is deleted or replaced, and
+    deletes it after the close."""
     return path.removeprefix(parent_of(path)).startswith(b".fuse_hidden")
 
 
@@ -46,24 +48,30 @@ class SaveStep(Enum):
 
     MOVES_ASIDE = auto()
     """It makes the old document a safety copy, as from `a.doc` to `old.tmp`."""
+    MAY_MOVE_ASIDE = auto()
+    """A program or a person renames the document, as from `a.doc` to `a.bak`."""
     GIVES_NAME = auto()
     """It gives an upload the document's name, as from `new.tmp` to `a.doc`."""
 
 
 def step_of_save(old: bytes, new: bytes, *, is_new_taken: bool) -> SaveStep | None:
     """Return which step of a save a rename within one bucket is, or None for an ordinary one."""
-    if parent_of(old) == parent_of(new):
-        may_be_safety_copy = bool(is_clearly_temporary(new))
+    is_same_folder = parent_of(old) == parent_of(new)
+    if is_same_folder:
+        is_safety_copy = bool(is_clearly_temporary(new))
     else:
         # A safety copy later returns to its document, whose folder may have other readers. So only
         # a free name in a temporary folder counts, such as those that macOS creates for a save.
-        may_be_safety_copy = bool(is_clearly_temporary(parent_of(new))) and not is_new_taken
-    if not is_temp_file(old):
-        return SaveStep.MOVES_ASIDE if may_be_safety_copy else None
+        is_safety_copy = bool(is_clearly_temporary(parent_of(new))) and not is_new_taken
     # A document can itself have a temporary name. From `a.tmp` to `a.tmp~`, it is moved aside.
-    if may_be_safety_copy and new.startswith(old):
+    gets_temporary_suffix = is_safety_copy and new.startswith(old)
+    if is_temp_file(old) and not gets_temporary_suffix:
+        return SaveStep.GIVES_NAME
+    if is_safety_copy:
         return SaveStep.MOVES_ASIDE
-    return SaveStep.GIVES_NAME
+    if is_same_folder and resembles_safety_copy(new, document=old):
+        return SaveStep.MAY_MOVE_ASIDE
+    return None
 
 
 def resembles_safety_copy(path: bytes, *, document: bytes) -> bool:
@@ -72,7 +80,7 @@ def resembles_safety_copy(path: bytes, *, document: bytes) -> bool:
     Names such as `a.bak`, `a.blend1` and `a.doc.old` count, although people choose them too. So
     this may only be a reason to keep or restore a file, and never to keep it out of the bin.
     """
-    if is_temp_file(path) or is_backup_file(path):
+    if is_temp_file(path) or is_backup_file(path) or is_hidden_by_libfuse(path):
         return True
     _, extension = splitext(document)
     if not extension:
@@ -99,7 +107,7 @@ def as_moved_aside(path: bytes, version: ObjectVersion | None, now_us: int) -> M
     rename = drive_rename(version.attributes)
     if rename is None or not rename.record.may_be_safety_copy:
         return None
-    if not is_clearly_temporary(path):  # It only resembles a safety copy.
+    if not is_clearly_temporary(path) and not is_hidden_by_libfuse(path):
         return None
     document = rename.record.old_name.encode()
     if document == path:  # It has been renamed back.
@@ -121,12 +129,9 @@ def is_part_of_save(file: MovedAside, *, writer: str | None, replaced_by: bytes 
 
 
 def name_before_hiding(key: bytes, attributes: LwwMap[Any]) -> bytes | None:
-    """Return the name of a file that was deleted while it was open, or None for any other file.
-
-    libfuse renames such a file to `.fuse_hidden...` in its folder, and deletes it after the close.
-    """
+    """Return the name that a file had before libfuse hid it, or None for any other file."""
     renames = former_paths(attributes, key)
-    if not renames or not _is_hidden_by_libfuse(key):
+    if not renames or not is_hidden_by_libfuse(key):
         return None
     earlier = renames[-1].path
     if earlier is None or parent_of(earlier) != parent_of(key):
@@ -154,7 +159,7 @@ def written_name(key: bytes, attributes: LwwMap[Any]) -> bytes | None:
     The rename by which libfuse hides an open file does not count. A version that came to such a
     name from another folder, or from an unknown path, counts as written there.
     """
-    if _is_hidden_by_libfuse(key) and len(former_paths(attributes, key)) == 1:
+    if is_hidden_by_libfuse(key) and len(former_paths(attributes, key)) == 1:
         return name_before_hiding(key, attributes) or key
     if RENAMED_FROM in attributes.entries:
         return None

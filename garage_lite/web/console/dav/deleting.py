@@ -44,34 +44,27 @@ async def delete(request: DavRequest) -> HttpResponse:
     if request.failed_uploads.forbids_deleting(request.key.id, name, request.now_s):
         raise DavError(403, SAVE_HAS_FAILED)
 
-    if not await _clear_away_if_left_by_editor(name):
-        await _delete_under_own_name(request, name, condition)
+    if not await _clear_away_if_left_by_program(name):
+        await delete_name(request, name, file_condition=condition)
     request.end_locks(name)
     await name.files.keep_parent(name.key)
     return HttpResponse(204)
 
 
-async def _clear_away_if_left_by_editor(name: Name) -> bool:
-    """Remove an editor's own file or empty folder, or return a safety copy to its document.
+async def _clear_away_if_left_by_program(name: Name) -> bool:
+    """Delete a file or empty folder to which an editor or a mount has given its name.
 
-    Return False if the name is none of these, and still has to be deleted.
+    Return False if it is no such name, and still has to be deleted.
     """
     if name.is_folder and not await name.files.is_empty(name.key):
         return False
     if await saving.discard(name, Occasion.DELETION):
         return True
-    return await saving.return_safety_copy(name)
-
-
-async def _delete_under_own_name(
-    request: DavRequest, name: Name, condition: WriteCondition | None
-) -> None:
-    """Delete a file or folder. If a mount has hidden the file, it gets its own name back first."""
     unhidden = await saving.unhide(name)
-    if unhidden is None:
-        await delete_name(request, name, file_condition=condition)
-    else:
+    if unhidden is not None:
         await delete_unless_changed(unhidden)
+        return True
+    return await saving.return_safety_copy(name)
 
 
 async def delete_name(

@@ -39,7 +39,7 @@ def entry(key, size=0, *, renamed_from=(), writer=LAPTOP):
     return version_entry(key, version(size=size, attributes=attributes), is_latest=False)
 
 
-ASIDE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.GIVES_NAME
+ASIDE, MAYBE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.MAY_MOVE_ASIDE, SaveStep.GIVES_NAME
 
 
 @pytest.mark.parametrize(
@@ -59,12 +59,13 @@ ASIDE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.GIVES_NAME
         (b"A1B2C3D4", b"a.xls", NAMED),
         (b"a.doc", b"in/a.tmp", None),
         (b"a.doc", b"Notes", None),
-        (b"a.doc", b"a.doc.old", None),
-        (b"a.doc", b"a.bak", None),
-        (b"a.doc", b"Backup of a.doc", None),
-        (b"a.doc", b"4913", None),
-        (b"a.doc", b"AB123456", None),
-        (b"a.doc", b"a.part", None),
+        (b"a.doc", b"a.doc.old", MAYBE),
+        (b"a.doc", b"a.bak", MAYBE),
+        (b"a.doc", b"Backup of a.doc", MAYBE),
+        (b"a.doc", b"4913", MAYBE),
+        (b"a.doc", b"AB123456", MAYBE),
+        (b"a.doc", b"a.part", MAYBE),
+        (b"in/a", HIDDEN, MAYBE),
         (b"a.bak", b"a.doc", None),
     ],
 )
@@ -101,6 +102,7 @@ def moved(old_name, *, may_be_safety_copy=True, **fields):
     ("path", "current", "expected"),
     [
         pytest.param(b"a~", moved("a"), MovedAside(b"a", 50, LAPTOP), id="moved aside"),
+        pytest.param(HIDDEN, moved("a"), MovedAside(b"a", 50, LAPTOP), id="hidden"),
         pytest.param(b"a~", None, None, id="no file"),
         pytest.param(b"a~", version(), None, id="never renamed"),
         pytest.param(b"a~", moved("a", may_be_safety_copy=False), None, id="ordinary rename"),
