@@ -49,7 +49,7 @@ from garage_lite.core.store.versions.last_content import (
     LAST_CONTENT,
     documents_to_read,
     histories_of,
-    last_contents,
+    last_content,
 )
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
@@ -57,9 +57,6 @@ from garage_lite.core.tasks import map_bounded
 STEP_VERSIONS: Final = 256
 """Versions read in one step. With Object Lock, each removal is a compare-and-set of its own."""
 STEP_UPLOADS: Final = 32
-_NEWEST_READ: Final = 3
-"""A last content is at most this far down, below a delete marker and an empty version, once the
-other entries above it have been removed."""
 EXAMPLES_MAX: Final = 10
 """Maximum kept versions that a report names."""
 Extent = Literal["all", "bin", "history"]
@@ -137,7 +134,7 @@ class PagePlanner:
         is_after_confirmation: Callable[[VersionEntry], bool],
         last_contents: Sequence[VersionEntry] = (),
     ) -> None:
-        """`listed` has the page's entries, and at least the newest two of each of its keys."""
+        """`listed` has the page's entries, and the newest two entries of each of its keys."""
         self._extent = extent
         self._last_contents = {(entry.key, entry.timestamp) for entry in last_contents}
         self._is_after_confirmation = is_after_confirmation
@@ -168,20 +165,19 @@ class PagePlanner:
     def plan_old(self, entries: Sequence[VersionEntry]) -> Removals:
         """Decide about the old versions and old delete markers among these entries.
 
-        The newest version of a deleted file is not reported here, because `plan_current` does that.
+        A file that was deleted after the confirmation is left to `plan_current` to report.
         """
         removals = self._plan([entry for entry in entries if not entry.is_latest])
-        to_report = [
-            kept for kept in removals.to_report if kept.entry != self._in_bin.get(kept.entry.key)
-        ]
+        deleted_later = self._deleted_later()
+        to_report = [kept for kept in removals.to_report if kept not in deleted_later]
         return Removals(removals.to_remove, to_report)
 
     def plan_current(self, entries: Sequence[VersionEntry]) -> Removals:
         """Decide about the current versions and current delete markers among these entries.
 
         A delete marker above another entry stays, since removing it could bring a file back. Files
-        that stay in the bin are reported in this last phase, because it also meets those that were
-        deleted during the previous one.
+        that were deleted after the confirmation are reported in this last phase, because it also
+        meets those that were deleted during the previous one.
         """
         keys_with_old_entries = {entry.key for entry in entries if not entry.is_latest}
         candidates = []
@@ -190,8 +186,12 @@ class PagePlanner:
             if entry.is_latest and not hides_entry:
                 candidates.append(entry)
         removals = self._plan(candidates)
-        staying_in_bin = self._plan(list(self._in_bin.values())).to_report
-        return Removals(removals.to_remove, removals.to_report + staying_in_bin)
+        return Removals(removals.to_remove, removals.to_report + self._deleted_later())
+
+    def _deleted_later(self) -> list[KeptVersion]:
+        """Return the newest version of each file that was deleted after the confirmation."""
+        kept_in_bin = self._plan(list(self._in_bin.values())).to_report
+        return [kept for kept in kept_in_bin if kept.reason == LATER]
 
     def _plan(self, entries: Sequence[VersionEntry]) -> Removals:
         """Sort entries by their verdicts. A delete marker that stays is not reported."""
@@ -293,8 +293,8 @@ class Emptying:
         """
         if entries and not entries[0].is_latest:
             key = entries[0].key
-            newest = await page_after(self._listing, self._bucket.id, START, key, _NEWEST_READ)
-            entries = [entry for entry in newest.entries if entry.key == key] + entries
+            newest = await page_after(self._listing, self._bucket.id, START, prefix=key, limit=2)
+            entries = newest.entries + entries
         clock = self._objects.storage.clock
         kept = [] if extent == "all" else await self._last_contents(entries)
         return PagePlanner(
@@ -311,7 +311,8 @@ class Emptying:
         histories = histories_of(listed)
         reads = map_bounded(current_entry, [(key,) for key in documents_to_read(histories)])
         documents = {entry.key: entry async for entry in reads if entry is not None}
-        return last_contents(histories, documents)
+        found = (last_content(history, documents) for history in histories)
+        return [version for version in found if version is not None]
 
     async def _abort_uploads(self) -> bool:
         """Abort a page of uploads, and return whether another page is worth reading."""

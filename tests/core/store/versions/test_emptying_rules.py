@@ -60,6 +60,16 @@ def test_current_versions(extent, versions, removed, reported):
     assert (times(plan.to_remove), reported_times(plan)) == (removed, reported)
 
 
+def test_a_last_content_stays_and_is_reported_once():
+    entries = listed(b"key", marker(3), file(2), file(1)) + listed(b"other", marker(3), file(2))
+    planner = PagePlanner(entries, "bin", lambda entry: False, last_contents=entries[1:2])
+    plan = planner.plan_old(entries)
+    assert plan.to_remove == [entries[2], entries[4]]
+    assert [kept.entry for kept in plan.to_report] == entries[1:2]
+    assert "last content" in plan.to_report[0].reason
+    assert planner.plan_current(entries) == ([], [])
+
+
 def test_nothing_is_removed_from_a_key_whose_current_version_is_unknown():
     _, *old = listed(b"key", file(2), file(1))
     assert planner_for(old, "all").plan_old(old) == ([], [])

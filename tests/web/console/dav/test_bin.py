@@ -88,23 +88,39 @@ def test_an_empty_backup_goes_to_the_bin(box):
     assert in_bin(box) == {"a.bak": [b""]}
 
 
-def test_a_file_that_is_deleted_while_open_is_in_the_bin_under_its_name(box):
-    send(box.dav, f"PUT a 1, PUT a 2, MOVE a {HIDDEN}, DELETE {HIDDEN}")
-    assert box.keys() == []
-    assert in_bin(box) == {"a": [b"1", b"2"]}
+@pytest.mark.parametrize("versions", [2, 17])
+def test_a_file_that_is_deleted_while_open_is_in_the_bin_under_its_name(box, versions):
+    send(box.dav, "PUT a 1, " * versions + f"MOVE a {HIDDEN}, DELETE {HIDDEN}")
+    assert (box.keys(), in_bin(box)) == ([], {"a": [b"1"] * versions})
+    assert free_space(box, "bin") == []
 
 
-@pytest.mark.parametrize("later", ["PUT a 2", "PUT a 2, DELETE a"])
-def test_a_file_that_is_deleted_while_open_hides_no_later_one(box, later):
-    send(box.dav, f"PUT a 1, MOVE a {HIDDEN}, {later}, DELETE {HIDDEN}")
+@pytest.mark.parametrize(("later", "current"), [("PUT a 3", ["a"]), ("PUT a 3, DELETE a", [])])
+def test_a_file_that_is_replaced_while_open_is_an_old_version(box, later, current):
+    send(box.dav, f"PUT a 1, DELETE a, PUT a 2, MOVE a {HIDDEN}, {later}, DELETE {HIDDEN}")
+    assert (box.keys(), box.histories()) == (current, {"a": [b"1", b"2", b"3"]})
+
+
+def test_a_hidden_file_that_was_left_behind_goes_to_the_bin(box):
+    send(box.dav, f"PUT a 1, MOVE a {HIDDEN}, PUT a 2")
+    box.clock.skew_us += HOUR_US
+    send(box.dav, f"DELETE {HIDDEN}")
     assert box.histories() == {"a": [b"2"], HIDDEN: [b"1"]}
+
+
+@pytest.mark.parametrize("copy", ["a.txt~", "a.txt1", HIDDEN])
+def test_a_link_stays_with_a_document_that_may_be_being_saved(box, copy):
+    send(box.dav, "PUT a.txt 1")
+    box.share("a.txt")
+    send(box.dav, f"MOVE a.txt {copy}")
+    assert box.shared() == ["a.txt"]
 
 
 def test_a_file_that_takes_the_name_of_a_hidden_one_during_its_deletion_stays(box):
     send(box.dav, f"PUT a 1, MOVE a {HIDDEN}")
     box.before(Tree, "rename", lambda: box.write("a", b"2"))
     send(box.dav, f"DELETE {HIDDEN}")
-    assert (box.keys(), in_bin(box)) == (["a"], {HIDDEN: [b"1"]})
+    assert (box.keys(), box.histories()) == (["a"], {"a": [b"1", b"2"]})
 
 
 def test_a_hidden_file_that_is_written_under_its_name_again_stays(box):
@@ -112,11 +128,6 @@ def test_a_hidden_file_that_is_written_under_its_name_again_stays(box):
     box.before(Tree, "delete", lambda: box.write("a", b"2"))
     assert box.dav.status("DELETE", HIDDEN) == 423
     assert box.dav.ok("GET", "a").body == b"2"
-
-
-def test_a_hidden_file_with_a_long_history_is_deleted_where_it_is(box):
-    send(box.dav, "PUT a 1, " * 17 + f"MOVE a {HIDDEN}, DELETE {HIDDEN}")
-    assert in_bin(box) == {HIDDEN: [b"1"] * 17}
 
 
 def test_a_hidden_file_is_not_renamed_where_there_is_no_bin():
@@ -149,7 +160,18 @@ FAILED_SAVES = {
     "deleted and created": ("DELETE a, PUT a", {"a": [b"last", b""]}),
     "Vim on davfs2": ("MOVE a a~, PUT a, DELETE a~", {"a": [b"last", b""]}),
     "Vim on rclone": ("MOVE a a~, DELETE a~", {"a": [b"last"]}),
-    "moved aside twice": ("PUT a, MOVE a a~, DELETE a~", {"a": [b"last", b""]}),
+    "moved aside twice": ("PUT a, MOVE a a~, DELETE a~", {"a": [b"last"]}),
+    "tried again": ("PUT a, MOVE a a~", {"a": [b"last"], "a~": [b""]}),
+    "an open file": (f"MOVE a {HIDDEN}, PUT a, DELETE {HIDDEN}", {"a": [b"last", b""]}),
+    "an open safety copy": (
+        f"MOVE a a~, PUT a, MOVE a~ {HIDDEN}, DELETE {HIDDEN}",
+        {"a": [b"second", b""], "a~": [b"last"]},
+    ),
+    "an invented name": ("MOVE a x.$$$, PUT a, DELETE x.$$$", {"a": [b""], "x.$$$": [b"last"]}),
+    "a backup, tried again": (
+        "MOVE a a.bak, PUT a, MOVE a a.bak, PUT a, DELETE a.bak",
+        {"a": [b""], "a.bak": [b"last"]},
+    ),
     "a backup": ("MOVE a a.bak, PUT a, DELETE a.bak", {"a": [b""], "a.bak": [b"last"]}),
 }
 """The requests that come before the refused upload, and what must stay."""
@@ -164,8 +186,7 @@ def test_freeing_space_keeps_the_last_content(box, monkeypatch, steps, expected,
     for _ in range(2):
         reported = free_space(box, "history")
         assert box.histories() == expected | {"a2": [b"2"]}
-        assert set(reported) == {key for key in expected if b"last" in expected[key]}
-        assert len(reported) == (2 if steps == FAILED_SAVES["moved aside twice"][0] else 1)
+        assert reported == [key for key in expected if any(expected[key])]
 
 
 @pytest.mark.parametrize("placeholder", ["", "PUT a, "])
@@ -189,14 +210,29 @@ def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeho
         ("MOVE a a~, PUT a saved, MOVE a a.tmp, DELETE a~", {"a.tmp": [b"saved"]}),
         ("MOVE a a.bak, DELETE a.bak", {}),
         ("MOVE a a.bak, PUT a saved, DELETE a.bak", {"a": [b"saved"]}),
-        ("MOVE a a.bak, MOVE a.bak b, PUT b, DELETE b, PUT a", {"a": [b""]}),
-        ("MOVE a b, PUT a, DELETE b", {"a": [b""]}),
+        ("MOVE a b, MOVE b c, MOVE c d, MOVE d e, PUT a, DELETE e", {"a": [b""]}),
+        ("MKCOL in, MOVE a in/a, PUT a, DELETE in/a", {"a": [b""], "in/": [b""]}),
+        ("MOVE a b, PUT a", {"a": [b""], "b": [b"last"]}),
     ],
 )
 def test_freeing_space_removes_what_is_no_last_content(box, steps, expected):
     send(box.dav, f"PUT a first, PUT a last, {steps}")
     assert free_space(box, "history") == []
     assert box.histories() == expected
+
+
+def test_freeing_space_removes_an_old_safety_copy_whose_document_has_moved(box):
+    send(box.dav, "PUT a 1, MOVE a a~, PUT a 2, MOVE a b")
+    box.clock.skew_us += HOUR_US
+    send(box.dav, "DELETE a~")
+    assert free_space(box, "bin") == []
+    assert box.histories() == {"b": [b"2"]}
+
+
+def test_freeing_space_keeps_a_document_that_a_save_has_moved_to_a_temporary_folder(box):
+    send(box.dav, "PUT a 1, MKCOL .TemporaryItems, MOVE a .TemporaryItems/a, PUT a")
+    send(box.dav, "DELETE .TemporaryItems")
+    assert free_space(box, "history") == [".TemporaryItems/a"]
 
 
 def test_freeing_space_removes_what_a_move_to_another_bucket_has_left(box):
