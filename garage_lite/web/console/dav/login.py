@@ -47,21 +47,14 @@ def is_upload(request: web.BaseRequest) -> bool:
     return request.method == "PUT" and request.body_exists
 
 
-def _needs_basic(request: web.BaseRequest) -> bool:
-    """Return whether a client names itself as one that can't use Digest.
-
-    gvfs can't repeat a PUT after a stale nonce, so it would lose that save. Dart's webdav_client
-    signs only the part of a path that follows the drive's address.
-    """
-    return request.headers.get("User-Agent", "").startswith(("gvfs/", "Dart/"))
-
-
 def _is_sent_by_dart(request: web.BaseRequest) -> bool:
-    """Return whether the headers are as Dart writes them, even if an app sets its own User-Agent.
+    """Return whether a request seems to come from an app that is written in Dart.
 
-    webdav_client stops at an answer with two challenges. Other libraries that write `host` in lower
-    case put it first, as Node.js does, or send `Accept: */*`, as Rust's reqwest does.
+    If the app sets its own User-Agent, the headers still have Dart's form. Other libraries that
+    write `host` in lower case put it first, like Node.js, or send `Accept: */*`, like reqwest.
     """
+    if request.headers.get("User-Agent", "").startswith("Dart/"):
+        return True
     later_names = [name for name, _value in request.raw_headers[1:]]
     return (
         b"host" in later_names
@@ -188,10 +181,12 @@ class Logins:
     ) -> DavError:
         """Return a 401 that offers the schemes which this client can use, or a 403 if none."""
         offers_basic = not is_microsoft(request.headers) and await self._allows_basic(request)
-        # The form of the headers proves nothing, so it never leaves a client without an offer.
-        takes_one_offer = offers_basic and _is_sent_by_dart(request)
+        # gvfs can't repeat a PUT after a stale nonce, so with Digest it would lose that save.
+        is_gvfs = request.headers.get("User-Agent", "").startswith("gvfs/")
+        # Dart's webdav_client stops at two challenges, and signs the wrong path with Digest.
+        takes_only_basic = offers_basic and _is_sent_by_dart(request)
         offers = []
-        if not _needs_basic(request) and not takes_one_offer:
+        if not is_gvfs and not takes_only_basic:
             offers.append(self._digest_offer(request, is_stale=is_stale))
         if offers_basic:
             offers.append(f'Basic realm="{REALM}"')

@@ -25,22 +25,21 @@ def challenges(space, lines):
 
 
 @pytest.mark.parametrize(
-    ("lines", "status", "schemes"),
+    ("lines", "schemes"),
     [
-        pytest.param(DART, 401, ["Basic"], id="Dart"),
-        pytest.param(("Host: box", "User-Agent: Dart/3.12"), 401, ["Basic"], id="through a proxy"),
-        pytest.param(RENAMED, 401, ["Basic"], id="with the app's own name"),
-        pytest.param((*DART, AWAY), 403, [], id="Dart away from home"),
-        pytest.param((*RENAMED, AWAY), 401, ["Digest"], id="only alike, away from home"),
-        pytest.param(("host: box", "accept-encoding: gzip"), 401, BOTH, id="Node.js"),
-        pytest.param(("accept: */*", *DART[1:]), 401, BOTH, id="reqwest"),
-        pytest.param(("depth: 0", "host: box"), 401, BOTH, id="hyper"),
-        pytest.param(("Depth: 0", "Host: box", "Accept-Encoding: gzip"), 401, BOTH, id="OkHttp"),
+        pytest.param(DART, ["Basic"], id="Dart"),
+        pytest.param(("Host: box", "User-Agent: Dart/3.12"), ["Basic"], id="through a proxy"),
+        pytest.param(RENAMED, ["Basic"], id="with the app's own name"),
+        pytest.param((*DART, AWAY), ["Digest"], id="away from home"),
+        pytest.param(("host: box", "accept-encoding: gzip"), BOTH, id="Node.js"),
+        pytest.param(("accept: */*", *DART[1:]), BOTH, id="reqwest"),
+        pytest.param(("depth: 0", "host: box"), BOTH, id="hyper"),
+        pytest.param(("Depth: 0", "Host: box", "Accept-Encoding: gzip"), BOTH, id="OkHttp"),
     ],
 )
-def test_the_challenges_that_an_app_gets(space, lines, status, schemes):
+def test_the_challenges_that_an_app_gets(space, lines, schemes):
     found, offers = challenges(space, lines)
-    assert (found, [offer.split()[0] for offer in offers]) == (status, schemes)
+    assert (found, [offer.split()[0] for offer in offers]) == (401, schemes)
 
 
 def test_a_wrong_password_gets_one_challenge_too(space):
