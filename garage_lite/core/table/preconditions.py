@@ -25,18 +25,15 @@ from garage_lite.core.errors import (
     VersioningChanged,
 )
 from garage_lite.core.ids import BucketId
-from garage_lite.core.limits import PART_NUMBER_MAX
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.buckets import DELETION_ID_BYTES, Bucket, BucketState, DeletionPhase
 from garage_lite.core.model.rowkeys import (
-    PART_NUMBER_BYTES,
     Table,
     after_prefix,
     bucket_prefix_of,
     bucket_state_row,
     catalog_row,
     part_identity_of,
-    part_number_of,
     rest_of,
     timestamp_of,
     trailing_id_of,
@@ -254,18 +251,3 @@ def parts_not_replaced(prefix: bytes, part_rows: Iterable[bytes]) -> Preconditio
     return Precondition(
         PreconditionKind.NOT_REPLACED, prefix, b"".join(map(part_identity_of, part_rows))
     )
-
-
-def no_other_parts(prefix: bytes, part_rows: Iterable[bytes]) -> Precondition:
-    """Like `parts_not_replaced`, and no part with another number has been added either.
-
-    Each unused number is listed as a row that is older than any real one. Every release can
-    therefore check this.
-    """
-    listed = {part_number_of(row): part_identity_of(row) for row in part_rows}
-    oldest = b"\xff" * (_PART_BYTES - PART_NUMBER_BYTES)
-    identities = (
-        listed.get(number) or number.to_bytes(PART_NUMBER_BYTES, "big") + oldest
-        for number in range(1, PART_NUMBER_MAX + 1)
-    )
-    return Precondition(PreconditionKind.NOT_REPLACED, prefix, b"".join(identities))

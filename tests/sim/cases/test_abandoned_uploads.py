@@ -53,30 +53,13 @@ def test_one_node_whose_time_is_ahead_aborts_nothing(monkeypatch):
     run_on(test)
 
 
-def test_a_part_through_another_node_after_the_listing_keeps_the_upload(monkeypatch):
+def test_a_recent_part_through_another_node_keeps_the_upload():
     async def test(cluster):
         upload = await begun(cluster)
         claims = [await part(cluster, 0, upload, 1, b"old")]
         await asyncio.sleep(11)
-        is_listed, is_resumed = asyncio.Event(), asyncio.Event()
-
-        async def abort_late(node):
-            abort = node.uploads.abort
-
-            async def delayed(*arguments, **options):
-                is_listed.set()
-                await is_resumed.wait()
-                await abort(*arguments, **options)
-
-            monkeypatch.setattr(node.uploads, "abort", delayed)
-            return await abort_old(node)
-
-        aborting = asyncio.create_task(at(cluster, 2, abort_late))
-        await is_listed.wait()
         claims.append(await part(cluster, 1, upload, 2, b" and new"))
-        await asyncio.sleep(1)
-        is_resumed.set()
-        assert await aborting == (0, 0)
+        assert await at(cluster, 2, abort_old) == (0, 0)
         await complete(cluster, 0, upload, *claims)
         assert await get(cluster, 2) == b"old and new"
 

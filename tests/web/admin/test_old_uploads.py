@@ -99,24 +99,17 @@ async def test_an_upload_that_became_old_after_the_confirmation_stays(b):
     assert await b.abort() == (1, 1)
 
 
-@pytest.mark.parametrize("event", ["new part", "replaced part", "last number", "completion"])
-async def test_an_upload_that_continues_after_its_parts_were_read_stays(b, monkeypatch, event):
+async def test_an_upload_that_is_completed_after_its_parts_were_read_stays(b, monkeypatch):
     upload, abort = await b.begin("a", 1, 1), b.uploads.abort
     b.pass_days(8)
 
-    async def continue_first(*arguments, **options):
-        if event == "completion":
-            await b.uploads.complete(upload)
-        else:
-            await b.send(upload, {"new part": 3, "replaced part": 1}.get(event, 10_000), 1)
-        await abort(*arguments, **options)
+    async def complete_first(*arguments):
+        await b.uploads.complete(upload)
+        await abort(*arguments)
 
-    monkeypatch.setattr(b.uploads, "abort", continue_first)
+    monkeypatch.setattr(b.uploads, "abort", complete_first)
     assert await b.abort() == (0, 0)
-    if event == "completion":
-        assert await get(b.lone, b.row, "a") == bytes(2)
-    else:
-        assert await b.left() == [b"a"]
+    assert await get(b.lone, b.row, "a") == bytes(2)
 
 
 async def test_an_interrupted_abort_is_finished(b):

@@ -9,11 +9,10 @@ rules keep it from aborting more:
 - An upload with a date in the future stays. A forward step of the clock does not count while the
   node runs, and in a cluster a majority of the nodes must agree that the days have passed. The
   caller also leaves out the days that lifecycle rules do not trust yet (model/trusted_days.py).
-- The abort is conditional on the parts that were read, and on the upload not being completed.
+- An upload that is completed meanwhile is not aborted.
 
-The last rule has one limit. In a cluster, a replica that has not yet received a new part can accept
-the abort, which then spreads. This needs a part that is stored within the round trip of the abort.
-A part also counts only once it is stored. In both cases the client gets NoSuchUpload.
+A part counts only once it is stored. A client that resumes an upload at this very moment may
+therefore get NoSuchUpload, and must start again. It has not been told that its file is stored.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
-from garage_lite.core.errors import NoSuchUpload, OperationAborted
+from garage_lite.core.errors import NoSuchUpload
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.lifecycle import ABORT_DAYS, DAY_MS
 from garage_lite.core.model.rowkeys import (
@@ -39,7 +38,6 @@ from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.store.multipart.listing import UploadListMarker
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.quotas import read_counters
-from garage_lite.core.table.preconditions import no_other_parts
 from garage_lite.core.tasks import map_bounded
 
 IDLE_MS: Final = ABORT_DAYS * DAY_MS
@@ -65,8 +63,6 @@ class UploadTotals:
 
 
 class _Parts(NamedTuple):
-    rows: list[bytes]
-    """The key of the newest row of each part number."""
     size: int
     last_arrival_ms: int
 
@@ -117,8 +113,7 @@ class AbandonedUploads:
     async def _handle(self, row: bytes, upload: Upload) -> int | None:
         """Count or abort one upload if it is abandoned. Return its size, or None if it is not."""
         key, upload_id = upload_name_of(row), upload_id_of(row)
-        prefix = parts_prefix(self._bucket, upload_id)
-        parts = await self._read_parts(prefix)
+        parts = await self._read_parts(parts_prefix(self._bucket, upload_id))
         last_arrival_ms = max(upload.started_ms, parts.last_arrival_ms)
         if not is_abandoned(upload.state, last_arrival_ms, self._now_ms):
             return None
@@ -127,20 +122,19 @@ class AbandonedUploads:
         if not await self._tables.agreed_time.has_passed(last_arrival_ms + IDLE_MS):
             return None
         try:
-            unchanged = no_other_parts(prefix, parts.rows)
-            await self._aborter.abort(self._bucket, key, upload_id, only_if=[unchanged])
-        except (NoSuchUpload, OperationAborted):  # It has ended or got a part meanwhile.
+            await self._aborter.abort(self._bucket, key, upload_id)
+        except NoSuchUpload:  # It has been completed or aborted meanwhile.
             return None
         return parts.size
 
     async def _read_parts(self, prefix: bytes) -> _Parts:
-        newest: dict[int, bytes] = {}
+        counted: set[int] = set()
         size = last_arrival_ms = 0
         async for rows, values in self._tables.scan(prefix, after_prefix(prefix)):
             for row, value in zip(rows, values, strict=True):
                 part = UploadPart.decode(value)
                 last_arrival_ms = max(last_arrival_ms, part.mtime_ms)
-                if part_number_of(row) not in newest:  # The newest row of a number sorts first.
-                    newest[part_number_of(row)] = row
+                if part_number_of(row) not in counted:  # The newest row of a number sorts first.
+                    counted.add(part_number_of(row))
                     size += part.size
-        return _Parts(list(newest.values()), size, last_arrival_ms)
+        return _Parts(size, last_arrival_ms)

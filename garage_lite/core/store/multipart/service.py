@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
@@ -365,43 +365,31 @@ class Uploads:
             await events.created(request.bucket, request.key, EventName.COMPLETE, result.version)
         return result
 
-    async def abort(
-        self,
-        bucket: BucketId,
-        key: bytes,
-        upload_id: VersionId,
-        *,
-        only_if: Sequence[Precondition] = (),
-    ) -> None:
-        """Abort an upload and delete its parts. Raises NoSuchUpload, also if it was completed.
-
-        `only_if` is checked with the fence, which is the step that ends the upload for its client.
-        """
+    async def abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
+        """Abort an upload and delete its parts. Raises NoSuchUpload, also if it was completed."""
         for _ in range(_SETTLE_TRIES_MAX):
             try:
-                await self._abort(bucket, key, upload_id, only_if)
+                await self._abort(bucket, key, upload_id)
                 return
             except Undecided:
                 # A completion is undecided in Paxos. Settling it determines whether it or the abort
                 # wins.
                 await self._tables.registers.settle(object_prefix(bucket, key))
-        await self._abort(bucket, key, upload_id, only_if)
+        await self._abort(bucket, key, upload_id)
 
-    async def _abort(
-        self, bucket: BucketId, key: bytes, upload_id: VersionId, only_if: Sequence[Precondition]
-    ) -> None:
+    async def _abort(self, bucket: BucketId, key: bytes, upload_id: VersionId) -> None:
         row = upload_row(bucket, key, upload_id)
         stored = await self._tables.active.get_latest(row)
         upload = Upload.decode(stored) if stored is not None else None
         if upload is None or upload.state is UploadState.REMOVED:
             raise NoSuchUpload
-        for event, checks in (("fence", only_if), ("remove", ())):
+        for event in ("fence", "remove"):
             upload = upload.after(event)
             if upload is None:
                 raise NoSuchUpload
             await self._tables.write(
                 [Update(row, upload.encode())],
-                checks=[Precondition(PreconditionKind.NOT_COMPLETED, row), *checks],
+                checks=[Precondition(PreconditionKind.NOT_COMPLETED, row)],
                 deletes_only=True,
             )
 
