@@ -25,15 +25,23 @@ export function DrivePlace({ places }) {
 export function Drive({ made: { accessKeyId: key, secretAccessKey, policy } }) {
   const result = useQuery(() => request("/api/drives/address", { query: { key } }), [key, policy]);
   const warning = (names) => `${t("drives.no_bin")} ${t("drives.no_bin_in", { names })}`;
-  return html`<${QueryResult} result=${result}>${({ withoutBin, isForApps, apps, ...address }) => html`
+  return html`<${QueryResult} result=${result}>${({
+    withoutBin,
+    isForApps,
+    apps,
+    ...address
+  }) => html`
     ${withoutBin.length > 0 && html`<${Notice} kind="warn">${warning(withoutBin.join(", "))}<//>`}
     <dl class="facts">
       <dt>${t("drives.address")}</dt>
       <dd><${Address} of=${address} label=${t("drives.address")} />
         ${isForApps && html`<p class="hint">${t("drives.apps_too")}</p>`}</dd>
-      ${apps && html`<dt>${t("drives.apps_address")}</dt>
+      ${
+        apps &&
+        html`<dt>${t("drives.apps_address")}</dt>
         <dd><${Address} of=${apps} label=${t("drives.apps_address")} />
-          <p class="hint">${t("drives.apps_hint")}</p></dd>`}
+          <p class="hint">${t("drives.apps_hint")}</p></dd>`
+      }
       <dt>${t("drives.user")}</dt><dd><${Copyable} text=${key} label=${t("drives.user")} /></dd>
       <dt>${t("drives.secret")}</dt>
       <dd><${Copyable} text=${secretAccessKey} label=${t("drives.secret")} secret /></dd></dl>
