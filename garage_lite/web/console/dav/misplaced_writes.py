@@ -30,18 +30,18 @@ async def explained(error: Exception, request: DavRequest) -> DavError | None:
     if written is None:
         return None
     files = _files_of(request, written.bucket)
-    is_at_top = files is None or isinstance(error, TopOfDrive)
-    if files is not None and not is_at_top and _may_write(files, written):
-        return None  # The reason is another one, such as the source of a move.
-
     folder = await app_folder(request.node.s3, request.key)
-    if folder is None:
-        return with_message(error, _AT_TOP) if is_at_top else None
-    if files is not None and not is_at_top and _is_inside(folder, files, written):
-        return None  # The app has the right address already.
-    reason = _AT_TOP if is_at_top else _NOT_WRITABLE
-    advice = f"If you are setting up an app, its address must end with {folder.url_path}"
-    return with_message(error, f"{reason} {advice}")
+    if files is None or not written.path:
+        return with_message(error, _AT_TOP if folder is None else _with_advice(_AT_TOP, folder))
+    if folder is None or _is_inside(folder, files, written):
+        return None  # No other address would help.
+    if _may_write(files, written):
+        return None  # The reason is another one, such as the source of a move.
+    return with_message(error, _with_advice(_NOT_WRITABLE, folder))
+
+
+def _with_advice(reason: str, folder: AppFolder) -> str:
+    return f"{reason} If you are setting up an app, its address must end with {folder.url_path}"
 
 
 def _written_target(request: DavRequest) -> Target | None:

@@ -3,13 +3,23 @@
 import pytest
 
 from garage_lite.core.model.buckets import Versioning
+from garage_lite.core.model.former_names import FORMER_NAMES
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
 from garage_lite.core.store.versions.emptying import (
     PagePlanner,
     page_for_current_phase,
     removal_request,
 )
-from tests.core.store.versions.records import bucket_with, file, listed, marker, named, times
+from garage_lite.core.store.versions.last_content import documents_to_read
+from tests.core.store.versions.records import (
+    attribute,
+    bucket_with,
+    file,
+    listed,
+    marker,
+    named,
+    times,
+)
 
 CONFIRMED_AT = 10
 CASE = ("extent", "versions", "removed", "reported")
@@ -68,6 +78,11 @@ def test_a_last_content_stays_and_is_reported_once():
     assert [kept.entry for kept in plan.to_report] == entries[1:2]
     assert "last content" in plan.to_report[0].reason
     assert planner.plan_current(entries) == ([], [])
+
+
+def test_a_rename_of_which_only_a_digest_is_known_leads_to_no_document():
+    renamed = file(1, attributes=attribute(FORMER_NAMES, [["0123456789ab", 0, 1]]))
+    assert documents_to_read([listed(b"key", marker(2), renamed)]) == []
 
 
 def test_nothing_is_removed_from_a_key_whose_current_version_is_unknown():

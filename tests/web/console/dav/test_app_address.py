@@ -188,7 +188,8 @@ def test_keys_that_are_no_drives(home):
     home.check_address(home.key("plain", "family"), "family/")
     home.check_address(home.key("zoe-private"), "zoe-private/")
     home.check_address(home.vault_key, "vault/")
-    home.check_address(home.key(account="zoe"), "zoe-private/")
+    member = home.person(write=["plain/", "family/"])
+    home.check_address(home.key(account=member), "family/")
     phone = home.admin.ask("POST", "/api/devices", {"name": "My phone", "place": "family/"})
     home.check_address(phone, "family/My%20phone/", is_own_address=True)
 
@@ -234,6 +235,7 @@ def kid(home):
     [
         ("Joplin", 403, "at the top"),
         (".sync", 403, "at the top"),
+        ("zoe-private", 403, "at the top"),
         ("locks/<b>x.json", 404, "at the top"),
         (".sync/version.txt", 404, "at the top"),
         ("family/backup.tar", 403, "in this folder"),
