@@ -27,6 +27,7 @@ from garage_lite.core.model.system_files import (
 )
 from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.store.versions.rename_plan import RenameExtent
 
 EXAMINED_VERSIONS_MAX: Final = 100
 """Only this many versions of a file are listed to decide whether it is discarded."""
@@ -34,7 +35,7 @@ _SAVE_US: Final = 3_600_000_000
 """A save ends within this time. It may have to upload a large document after its first rename."""
 
 
-def is_hidden_by_libfuse(path: bytes) -> bool:
+def _is_hidden_by_libfuse(path: bytes) -> bool:
     """libfuse gives an open file such a name in its folder when it is deleted or replaced, and
     deletes it after the close."""
     return path.removeprefix(parent_of(path)).startswith(b".fuse_hidden")
@@ -80,7 +81,7 @@ def resembles_safety_copy(path: bytes, *, document: bytes) -> bool:
     Names such as `a.bak`, `a.blend1` and `a.doc.old` count, although people choose them too. So
     this may only be a reason to keep or restore a file, and never to keep it out of the bin.
     """
-    if is_temp_file(path) or is_backup_file(path) or is_hidden_by_libfuse(path):
+    if is_temp_file(path) or is_backup_file(path) or _is_hidden_by_libfuse(path):
         return True
     _, extension = splitext(document)
     if not extension:
@@ -107,7 +108,7 @@ def as_moved_aside(path: bytes, version: ObjectVersion | None, now_us: int) -> M
     rename = drive_rename(version.attributes)
     if rename is None or not rename.record.may_be_safety_copy:
         return None
-    if not is_clearly_temporary(path) and not is_hidden_by_libfuse(path):
+    if not is_clearly_temporary(path) and not _is_hidden_by_libfuse(path):
         return None
     document = rename.record.old_name.encode()
     if document == path:  # It has been renamed back.
@@ -115,23 +116,31 @@ def as_moved_aside(path: bytes, version: ObjectVersion | None, now_us: int) -> M
     return MovedAside(document, now_us - rename.date_us, rename.record.author)
 
 
-def is_part_of_save(file: MovedAside, *, writer: str | None, replaced_by: bytes | None) -> bool:
+def is_part_of_save(file: MovedAside, *, writer: str | None, is_replaced: bool) -> bool:
     """Return whether a program deletes or replaces this file in order to save its document.
 
-    `writer` is the access key that does so. `replaced_by` is the path of the file that it renames
-    onto this one, and None for a deletion.
+    `writer` is the access key that does so. The file `is_replaced` by another safety copy, or else
+    deleted.
     """
-    if replaced_by is not None:
-        # Some programs keep their safety copy for days, until the next save replaces it.
-        return replaced_by == file.document
+    if is_replaced:  # Some programs keep their safety copy for days, until the next save.
+        return True
     # The new document need not exist yet, because some mounts upload it only after this deletion.
     return file.renamed_by == writer and abs(file.age_us) < _SAVE_US
+
+
+def returning_extent(path: bytes, older: Sequence[VersionEntry]) -> RenameExtent:
+    """Return which versions of a safety copy return. `older` has its next older entry, if any."""
+    if _is_hidden_by_libfuse(path):  # It has taken the document's history along.
+        return "all"
+    if older and not older[0].is_marker:  # It has replaced another file, which goes to the bin.
+        return "current"
+    return "undeleted"  # Deleted files of this name stay where they are.
 
 
 def name_before_hiding(key: bytes, attributes: LwwMap[Any]) -> bytes | None:
     """Return the name that a file had before libfuse hid it, or None for any other file."""
     renames = former_paths(attributes, key)
-    if not renames or not is_hidden_by_libfuse(key):
+    if not renames or not _is_hidden_by_libfuse(key):
         return None
     earlier = renames[-1].path
     if earlier is None or parent_of(earlier) != parent_of(key):
@@ -159,7 +168,7 @@ def written_name(key: bytes, attributes: LwwMap[Any]) -> bytes | None:
     The rename by which libfuse hides an open file does not count. A version that came to such a
     name from another folder, or from an unknown path, counts as written there.
     """
-    if is_hidden_by_libfuse(key) and len(former_paths(attributes, key)) == 1:
+    if _is_hidden_by_libfuse(key) and len(former_paths(attributes, key)) == 1:
         return name_before_hiding(key, attributes) or key
     if RENAMED_FROM in attributes.entries:
         return None

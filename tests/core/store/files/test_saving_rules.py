@@ -116,19 +116,27 @@ def test_a_file_that_was_moved_aside(path, current, expected):
 
 
 @pytest.mark.parametrize(
-    ("age_us", "writer", "replaced_by", "expected"),
+    ("age_us", "writer", "is_replaced", "expected"),
     [
-        (HOUR_US - 1, LAPTOP, None, True),
-        (HOUR_US, LAPTOP, None, False),
-        (-HOUR_US, LAPTOP, None, False),
-        (0, "GKphone", None, False),
-        (HOUR_US, "GKphone", b"a.doc", True),
-        (0, LAPTOP, b"b.doc", False),
+        (HOUR_US - 1, LAPTOP, False, True),
+        (HOUR_US, LAPTOP, False, False),
+        (-HOUR_US, LAPTOP, False, False),
+        (0, "GKphone", False, False),
+        (HOUR_US, "GKphone", True, True),
     ],
 )
-def test_the_end_of_a_safety_copy(age_us, writer, replaced_by, expected):
+def test_the_end_of_a_safety_copy(age_us, writer, is_replaced, expected):
     file = MovedAside(b"a.doc", age_us, LAPTOP)
-    assert rules.is_part_of_save(file, writer=writer, replaced_by=replaced_by) is expected
+    assert rules.is_part_of_save(file, writer=writer, is_replaced=is_replaced) is expected
+
+
+def test_the_versions_that_return_to_a_document():
+    older = entry(b"a~", 1)
+    marker = older._replace(is_marker=True)
+    assert rules.returning_extent(HIDDEN, [older]) == "all"
+    assert rules.returning_extent(b"a~", [older]) == "current"
+    assert rules.returning_extent(b"a~", [marker]) == "undeleted"
+    assert rules.returning_extent(b"a~", []) == "undeleted"
 
 
 @pytest.mark.parametrize(
