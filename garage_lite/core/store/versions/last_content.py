@@ -25,7 +25,7 @@ from garage_lite.core.text.coded import coded
 LAST_CONTENT: Final = coded(
     "bin.last_content",
     "This may be the last content of a file that is now empty, or whose save did not finish."
-    " Restore it, or delete it permanently in its version history.",
+    " You can download or restore it. If you delete that file, this goes with the bin.",
 )
 _EMPTY_ETAG: Final = md5(usedforsecurity=False).digest()
 _RENAMES_MAX: Final = 3
@@ -46,25 +46,31 @@ def _newest_content(history: History) -> VersionEntry | None:
     return next((entry for entry in history if entry.size > 0), None)
 
 
-def _folder_of(key: bytes) -> bytes:
-    return key[: key.rfind(b"/") + 1]
+def _folder_of(path: bytes) -> bytes:
+    return path[: path.rfind(b"/") + 1]
 
 
 def _possible_documents(history: History) -> dict[bytes, FormerPath]:
-    """Return the paths from which a save may have moved the newest content of a deleted file.
+    """Return the documents from which a save may have moved the newest content of a deleted file.
 
-    Programs invent names, so any of its last renames counts unless it came from another folder.
+    Programs invent names, so any of its last renames within a folder counts. If that folder has
+    been moved since, the document is now beside the deleted file, wherever that is.
     """
     content = _newest_content(history)
     if content is None or not history[0].is_marker:
         return {}
-    documents = {}
-    for former in former_paths(content.attributes, content.key)[-_RENAMES_MAX:]:
-        if former.path is None:
+    formers = former_paths(content.attributes, content.key)
+    next_paths = [*(former.path for former in formers[1:]), content.key]
+    documents = []
+    for former, next_path in zip(formers, next_paths, strict=False):
+        if former.path is None or next_path is None:
             continue
-        if former.to_safety_copy or _folder_of(former.path) == _folder_of(content.key):
-            documents[former.path] = former
-    return documents
+        folder = _folder_of(former.path)
+        if folder == _folder_of(next_path):
+            documents.append((_folder_of(content.key) + former.path.removeprefix(folder), former))
+        elif former.to_safety_copy:  # It went to a temporary folder.
+            documents.append((former.path, former))
+    return dict(documents[-_RENAMES_MAX:])
 
 
 def documents_to_read(histories: Iterable[History]) -> list[bytes]:

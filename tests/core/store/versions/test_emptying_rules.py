@@ -3,7 +3,7 @@
 import pytest
 
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.model.former_names import FORMER_NAMES
+from garage_lite.core.model.former_names import FORMER_NAMES, FORMER_PATHS
 from garage_lite.core.store.listing.pages import VersionListMarker, VersionPage
 from garage_lite.core.store.versions.emptying import (
     PagePlanner,
@@ -80,8 +80,9 @@ def test_a_last_content_stays_and_is_reported_once():
     assert planner.plan_current(entries) == ([], [])
 
 
-def test_a_rename_of_which_only_a_digest_is_known_leads_to_no_document():
-    renamed = file(1, attributes=attribute(FORMER_NAMES, [["0123456789ab", 0, 1]]))
+def test_a_rename_from_or_to_a_forgotten_path_leads_to_no_document():
+    attributes = attribute(FORMER_NAMES, [["0123456789ab", 1, 2]])
+    renamed = file(1, attributes=attributes.set(FORMER_PATHS, [[b"known", 0, 1]], 0))
     assert documents_to_read([listed(b"key", marker(2), renamed)]) == []
 
 

@@ -83,6 +83,17 @@ def test_a_save_may_upload_after_it_has_deleted_its_safety_copy(box):
     assert box.histories() == {"a": [b"1", b"2"]}
 
 
+def test_documents_that_share_a_temporary_name_keep_their_own_histories(box):
+    send(box.dav, "PUT a a1, PUT b b1, MOVE a s.tmp, PUT a a2, MOVE b s.tmp, PUT b b2")
+    send(box.dav, "DELETE s.tmp")
+    assert box.histories() == {"a": [b"a1", b"a2"], "b": [b"b1", b"b2"]}
+
+
+def test_a_file_that_a_safety_copy_has_replaced_goes_to_the_bin(box):
+    send(box.dav, "PUT a~ mine, PUT a 1, MOVE a a~, PUT a 2, DELETE a~")
+    assert (box.keys(), box.histories()) == (["a"], {"a": [b"1", b"2"], "a~": [b"mine"]})
+
+
 def test_an_empty_backup_goes_to_the_bin(box):
     send(box.dav, "PUT a.bak, DELETE a.bak")
     assert in_bin(box) == {"a.bak": [b""]}
@@ -189,6 +200,20 @@ def test_freeing_space_keeps_the_last_content(box, monkeypatch, steps, expected,
         assert reported == [key for key in expected if any(expected[key])]
 
 
+@pytest.mark.parametrize(
+    ("steps", "kept"),
+    [
+        ("MOVE 1/a 1/a.bak, PUT 1/a, DELETE 1/a.bak", "a.bak"),
+        ("MOVE 1/a 1/a~, DELETE 1/a~", "a"),
+        ("MOVE 1/a 1/a~, PUT 1/a, DELETE 1/a~", "a"),
+    ],
+)
+def test_the_last_content_stays_after_its_folder_has_moved(box, steps, kept):
+    send(box.dav, f"MKCOL 1, PUT 1/a last, {steps}, MOVE 1 2, MOVE 2 3, MOVE 3 4, MOVE 4 5")
+    assert free_space(box, "history") == [f"5/{kept}"]
+    assert b"last" in box.histories()[f"5/{kept}"]
+
+
 @pytest.mark.parametrize("placeholder", ["", "PUT a, "])
 def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeholder):
     send(box.dav, f"PUT a first, PUT a last, MOVE a a~, {placeholder}PUT b")
@@ -212,6 +237,7 @@ def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeho
         ("MOVE a a.bak, PUT a saved, DELETE a.bak", {"a": [b"saved"]}),
         ("MOVE a b, MOVE b c, MOVE c d, MOVE d e, PUT a, DELETE e", {"a": [b""]}),
         ("MKCOL in, MOVE a in/a, PUT a, DELETE in/a", {"a": [b""], "in/": [b""]}),
+        ("MOVE a a.bak, PUT a, DELETE a.bak, DELETE a", {}),
         ("MOVE a b, PUT a", {"a": [b""], "b": [b"last"]}),
     ],
 )
