@@ -50,6 +50,7 @@ SAVES: Final = (
 )
 PEOPLES_NAMES: Final = ("Notes", "budget.ods.2026", "notes.txt.old", "{}.2026", "{}.old", "{}.bak")
 """People give a file such a name when they begin a new one under its old name."""
+MOVING_VERSIONS_MAX: Final = 16
 
 
 def simulate_busy(seed: int, nodes: int, steps: int) -> None:
@@ -170,7 +171,11 @@ class BusyStory(Story):
         folder, slash, name = place.name.rpartition("/")
         new_name = self.random.choice(PEOPLES_NAMES).format(name)
         aside = Place(place.bucket, folder + slash + new_name)
-        await self._move_file(Job("move", KEY, place, aside, replace=True))
+        # If a program may be saving, a long history stays behind, and none joins another.
+        may_be_save = new_name.startswith(name) and place.bucket != PLAIN
+        is_long = len((await self._found())[place]) > MOVING_VERSIONS_MAX
+        leaves_history = may_be_save and (is_long or self.model.current(aside))
+        await self._move_file(Job("move", KEY, place, aside, replace=True), leaves_history)
         if self._chance(0.7):
             await self.write(place)
         if self.model.current(aside) and self._chance(0.7):
@@ -203,7 +208,7 @@ class BusyStory(Story):
             self._sent.append(job := Job("move", KEY, place, target, replace=True))
             await self._move_file(job)
 
-    async def _move_file(self, job: Job) -> None:
+    async def _move_file(self, job: Job, leaves_history: bool = False) -> None:
         """Programs move between two names of one folder again and again, and mean it each time."""
         model, answer = self.model, self.random.choice(ANSWERS)
         wanted = DONE if model.current(job.source) else (404,)
@@ -217,6 +222,9 @@ class BusyStory(Story):
         if status in DONE and answer == GONE:
             self._abandoned[job] = self.driver.now_s
         change = next(model.changes(job, "")) if status in DONE else {}
+        if change and leaves_history:
+            *older, content = model.files[job.source]
+            change = {job.source: (*older, ""), job.target: model.written(job.target, content)}
         await self._expect(change, "a rename went wrong")
 
     # --- jobs

@@ -15,9 +15,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from hashlib import md5
 from itertools import groupby
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
-from garage_lite.core.model.former_names import FormerPath, former_paths, moved_version
+from garage_lite.core.model.former_names import former_paths, moved_version
 from garage_lite.core.model.system_files import is_clearly_temporary
 from garage_lite.core.store.listing.pages import VersionEntry
 from garage_lite.core.text.coded import coded
@@ -50,32 +50,43 @@ def _folder_of(path: bytes) -> bytes:
     return path[: path.rfind(b"/") + 1]
 
 
-def _possible_documents(history: History) -> dict[bytes, FormerPath]:
-    """Return the documents from which a save may have moved the newest content of a deleted file.
+class _Departure(NamedTuple):
+    """A rename by which a save may have moved a document's content away."""
 
-    Programs invent names, so any of its last renames within a folder counts. If that folder has
-    been moved since, the document is now beside the deleted file, wherever that is.
+    document: bytes
+    at_ms: int
+    is_surely_save: bool
+    """Whether the content became a safety copy with a clearly temporary name."""
+
+
+def _departures(history: History) -> list[_Departure]:
+    """Return the last renames of a deleted file's newest content that may be steps of a save.
+
+    Programs invent names, so any rename within a folder counts. If that folder has been moved
+    since, the document is now beside the deleted file, wherever that is.
     """
     content = _newest_content(history)
     if content is None or not history[0].is_marker:
-        return {}
+        return []
     formers = former_paths(content.attributes, content.key)
     next_paths = [*(former.path for former in formers[1:]), content.key]
-    documents = []
+    departures = []
     for former, next_path in zip(formers, next_paths, strict=False):
         if former.path is None or next_path is None:
             continue
+        is_surely_save = former.to_safety_copy and bool(is_clearly_temporary(next_path))
         folder = _folder_of(former.path)
         if folder == _folder_of(next_path):
-            documents.append((_folder_of(content.key) + former.path.removeprefix(folder), former))
-        elif former.to_safety_copy:  # It went to a temporary folder.
-            documents.append((former.path, former))
-    return dict(documents[-_RENAMES_MAX:])
+            document = _folder_of(content.key) + former.path.removeprefix(folder)
+            departures.append(_Departure(document, former.until_ms, is_surely_save))
+        elif is_surely_save:  # It went to a temporary folder.
+            departures.append(_Departure(former.path, former.until_ms, is_surely_save))
+    return departures[-_RENAMES_MAX:]
 
 
 def documents_to_read(histories: Iterable[History]) -> list[bytes]:
     """Return the keys whose current entries `last_content` needs."""
-    return sorted({path for history in histories for path in _possible_documents(history)})
+    return sorted({each.document for history in histories for each in _departures(history)})
 
 
 def _is_empty(current: VersionEntry) -> bool:
@@ -87,17 +98,17 @@ def _is_empty(current: VersionEntry) -> bool:
 
 
 def _is_unsaved(
-    document: VersionEntry | None, left: FormerPath, content: VersionEntry, deleted_ms: int
+    document: VersionEntry | None, left: _Departure, content: VersionEntry, deleted_ms: int
 ) -> bool:
     """Return whether a document has had no content since `content` has `left` it."""
     if document is not None and _is_empty(document):
         return True
-    if not left.to_safety_copy:
+    if not left.is_surely_save:
         return False
     if document is None:
-        # The move's delete marker has been removed because it hid nothing. This is then a safety
-        # copy only if its save has deleted it, and it could not return, as on a full disk.
-        return bool(is_clearly_temporary(content.key)) and deleted_ms - left.until_ms < _SAVE_MS
+        # The move's delete marker has been removed because it hid nothing. The copy then counts
+        # only if its save has deleted it, and it could not return, as on a full disk.
+        return deleted_ms - left.at_ms < _SAVE_MS
     moved = moved_version(document.attributes)
     return moved is not None and moved.describes(content.mtime_ms, content.etag)
 
@@ -113,7 +124,7 @@ def last_content(history: History, documents: Mapping[bytes, VersionEntry]) -> V
         return None
     if _is_empty(current):
         return content
-    for path, left in _possible_documents(history).items():
-        if _is_unsaved(documents.get(path), left, content, deleted_ms=current.mtime_ms):
+    for left in _departures(history):
+        if _is_unsaved(documents.get(left.document), left, content, deleted_ms=current.mtime_ms):
             return content
     return None

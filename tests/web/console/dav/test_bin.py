@@ -234,6 +234,8 @@ def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeho
         ("MOVE a a~, MOVE a~ a, DELETE a", {}),
         ("MOVE a a~, PUT a saved, MOVE a a.tmp, DELETE a~", {"a.tmp": [b"saved"]}),
         ("MOVE a a.bak, DELETE a.bak", {}),
+        ("PUT a.bak old, MOVE a a.bak, DELETE a.bak", {}),
+        ("MKCOL in, MOVE a in/a.tmp, DELETE in/a.tmp", {"in/": [b""]}),
         ("MOVE a a.bak, PUT a saved, DELETE a.bak", {"a": [b"saved"]}),
         ("MOVE a b, MOVE b c, MOVE c d, MOVE d e, PUT a, DELETE e", {"a": [b""]}),
         ("MKCOL in, MOVE a in/a, PUT a, DELETE in/a", {"a": [b""], "in/": [b""]}),
