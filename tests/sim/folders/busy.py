@@ -50,7 +50,6 @@ SAVES: Final = (
 )
 PEOPLES_NAMES: Final = ("Notes", "budget.ods.2026", "notes.txt.old", "{}.2026", "{}.old", "{}.bak")
 """People give a file such a name when they begin a new one under its old name."""
-MOVING_VERSIONS_MAX: Final = 16
 
 
 def simulate_busy(seed: int, nodes: int, steps: int) -> None:
@@ -171,10 +170,7 @@ class BusyStory(Story):
         folder, slash, name = place.name.rpartition("/")
         new_name = self.random.choice(PEOPLES_NAMES).format(name)
         aside = Place(place.bucket, folder + slash + new_name)
-        # If a program may be saving, a long history stays behind, and none joins another.
-        may_be_save = new_name.startswith(name) and place.bucket != PLAIN
-        is_long = len((await self._found())[place]) > MOVING_VERSIONS_MAX
-        leaves_history = may_be_save and (is_long or self.model.current(aside))
+        leaves_history = new_name.startswith(name) and place.bucket != PLAIN  # See webdav.md.
         await self._move_file(Job("move", KEY, place, aside, replace=True), leaves_history)
         if self._chance(0.7):
             await self.write(place)

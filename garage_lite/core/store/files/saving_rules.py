@@ -48,9 +48,9 @@ class SaveStep(Enum):
     """What a rename does in a save."""
 
     MOVES_ASIDE = auto()
-    """It makes the old document a safety copy, as from `a.doc` to `old.tmp`."""
-    MAY_MOVE_ASIDE = auto()
-    """A program or a person renames the document, as from `a.doc` to `a.bak`."""
+    """It may make the old document a safety copy, as from `a.doc` to `old.tmp` or `a.bak`."""
+    HIDES = auto()
+    """A mount hides a file that is deleted or replaced while it is open."""
     GIVES_NAME = auto()
     """It gives an upload the document's name, as from `new.tmp` to `a.doc`."""
 
@@ -68,10 +68,10 @@ def step_of_save(old: bytes, new: bytes, *, is_new_taken: bool) -> SaveStep | No
     gets_temporary_suffix = is_safety_copy and new.startswith(old)
     if is_temp_file(old) and not gets_temporary_suffix:
         return SaveStep.GIVES_NAME
-    if is_safety_copy:
+    if is_same_folder and _is_hidden_by_libfuse(new):
+        return SaveStep.HIDES
+    if is_safety_copy or (is_same_folder and resembles_safety_copy(new, document=old)):
         return SaveStep.MOVES_ASIDE
-    if is_same_folder and resembles_safety_copy(new, document=old):
-        return SaveStep.MAY_MOVE_ASIDE
     return None
 
 
@@ -79,9 +79,9 @@ def resembles_safety_copy(path: bytes, *, document: bytes) -> bool:
     """Return whether some program might keep a document's previous content under this path.
 
     Names such as `a.bak`, `a.blend1` and `a.doc.old` count, although people choose them too. So
-    this may only be a reason to keep or restore a file, and never to keep it out of the bin.
+    this may be a reason to keep or restore a file, but never to keep it out of the bin.
     """
-    if is_temp_file(path) or is_backup_file(path) or _is_hidden_by_libfuse(path):
+    if is_temp_file(path) or is_backup_file(path):
         return True
     _, extension = splitext(document)
     if not extension:

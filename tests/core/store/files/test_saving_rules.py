@@ -39,7 +39,7 @@ def entry(key, size=0, *, renamed_from=(), writer=LAPTOP):
     return version_entry(key, version(size=size, attributes=attributes), is_latest=False)
 
 
-ASIDE, MAYBE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.MAY_MOVE_ASIDE, SaveStep.GIVES_NAME
+ASIDE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.GIVES_NAME
 
 
 @pytest.mark.parametrize(
@@ -59,13 +59,14 @@ ASIDE, MAYBE, NAMED = SaveStep.MOVES_ASIDE, SaveStep.MAY_MOVE_ASIDE, SaveStep.GI
         (b"A1B2C3D4", b"a.xls", NAMED),
         (b"a.doc", b"in/a.tmp", None),
         (b"a.doc", b"Notes", None),
-        (b"a.doc", b"a.doc.old", MAYBE),
-        (b"a.doc", b"a.bak", MAYBE),
-        (b"a.doc", b"Backup of a.doc", MAYBE),
-        (b"a.doc", b"4913", MAYBE),
-        (b"a.doc", b"AB123456", MAYBE),
-        (b"a.doc", b"a.part", MAYBE),
-        (b"in/a", HIDDEN, MAYBE),
+        (b"a.doc", b"a.doc.old", ASIDE),
+        (b"a.doc", b"a.bak", ASIDE),
+        (b"a.doc", b"Backup of a.doc", ASIDE),
+        (b"a.doc", b"4913", ASIDE),
+        (b"a.doc", b"AB123456", ASIDE),
+        (b"a.doc", b"a.part", ASIDE),
+        (b"in/a", HIDDEN, SaveStep.HIDES),
+        (b"a", HIDDEN, None),
         (b"a.bak", b"a.doc", None),
     ],
 )

@@ -46,14 +46,20 @@ def in_bin(box):
 
 @pytest.mark.parametrize("has_successor", [False, True])
 @pytest.mark.parametrize("name", PEOPLES_NAMES)
-def test_a_renamed_file_goes_to_the_bin_with_its_name_and_history(box, name, has_successor):
-    send(box.dav, "PUT budget.ods 1, PUT budget.ods 2")
+def test_a_renamed_file_goes_to_the_bin_under_its_name(box, name, has_successor):
+    send(box.dav, "PUT budget.ods 1")
     box.dav.ok("MOVE", "budget.ods", to=name)
     if has_successor:
         send(box.dav, "PUT budget.ods other")
     box.dav.ok("DELETE", name)
-    assert in_bin(box) == {name: [b"1", b"2"]}
+    assert in_bin(box) == {name: [b"1"]}
     assert box.histories().get("budget.ods") == ([b"other"] if has_successor else None)
+
+
+def test_a_file_with_an_unrelated_new_name_takes_its_history_to_the_bin(box):
+    send(box.dav, "PUT scan.pdf 1, PUT scan.pdf 2, MOVE scan.pdf Notes, PUT scan.pdf 3")
+    send(box.dav, "DELETE Notes")
+    assert box.histories() == {"Notes": [b"1", b"2"], "scan.pdf": [b"3"]}
 
 
 @pytest.mark.parametrize("name", PEOPLES_NAMES)
@@ -181,9 +187,9 @@ FAILED_SAVES = {
     "an invented name": ("MOVE a x.$$$, PUT a, DELETE x.$$$", {"a": [b""], "x.$$$": [b"last"]}),
     "a backup, tried again": (
         "MOVE a a.bak, PUT a, MOVE a a.bak, PUT a, DELETE a.bak",
-        {"a": [b""], "a.bak": [b"last"]},
+        {"a": [b"second", b""], "a.bak": [b"last"]},
     ),
-    "a backup": ("MOVE a a.bak, PUT a, DELETE a.bak", {"a": [b""], "a.bak": [b"last"]}),
+    "a backup": ("MOVE a a.bak, PUT a, DELETE a.bak", {"a": [b"second", b""], "a.bak": [b"last"]}),
 }
 """The requests that come before the refused upload, and what must stay."""
 
