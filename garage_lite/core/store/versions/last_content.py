@@ -108,7 +108,7 @@ def _is_unsaved(
     if document is None:
         # The move's delete marker has been removed because it hid nothing. The copy then counts
         # only if its save has deleted it, and it could not return, as on a full disk.
-        return deleted_ms - left.at_ms < _SAVE_MS
+        return bool(is_clearly_temporary(content.key)) and deleted_ms - left.at_ms < _SAVE_MS
     moved = moved_version(document.attributes)
     return moved is not None and moved.describes(content.mtime_ms, content.etag)
 

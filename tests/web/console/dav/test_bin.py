@@ -238,6 +238,7 @@ def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeho
         ("MOVE a a~, DELETE a~, PUT a saved", {"a": [b"saved"]}),
         ("MOVE a a~, DELETE a~, PUT a saved, DELETE a", {}),
         ("MOVE a a~, MOVE a~ a, DELETE a", {}),
+        ("MOVE a a~, MOVE a~ a, MOVE a b, DELETE b", {}),
         ("MOVE a a~, PUT a saved, MOVE a a.tmp, DELETE a~", {"a.tmp": [b"saved"]}),
         ("MOVE a a.bak, DELETE a.bak", {}),
         ("PUT a.bak old, MOVE a a.bak, DELETE a.bak", {}),
