@@ -1,7 +1,7 @@
 """Writes the pinned node that has an open mass-change alert, and was killed during three saves.
 
-Its bucket keeps old versions for ever, so nothing here depends on the date. The tests expect the
-files below in every release's archive, so do not change them.
+Its bucket keeps old versions for ever, so nothing in it expires. The tests expect the files below
+in every release's archive, so do not change them.
 """
 
 from concurrent.futures import ThreadPoolExecutor
