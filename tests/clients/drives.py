@@ -70,7 +70,10 @@ class Drive:
             start_new_session=True,  # Otherwise a program may ask the terminal for the password.
         )
         output = done.stdout.decode(errors="replace")
-        assert may_fail or done.returncode == 0, f"{words}: {output}\n{self.node.log_tail()}"
+        status = done.returncode
+        assert may_fail or status == 0, (
+            f"{words}, status {status}: {output}\n{self.node.log_tail()}"
+        )
         return output
 
     @contextmanager
