@@ -162,6 +162,8 @@ class Trial:
             site.add_node([new_disk(name)], copies)
         site.set_up()
         assert {site.upload(self.node) for _ in range(10)} == {200}
+        if self.is_added:
+            self._upload_until_spread()
         if self.is_partly_saved:
             self._back_up_without_videos()
         self.old, self.lost = list(site.photos), set()
@@ -170,11 +172,18 @@ class Trial:
             self._schedule_backup(self.disk if role == BACKUP else new_disk("backup"))
         assert site.eventually(60, site.is_healthy)
         self.places = site.places(self.disk)
-        most = 8 if role == ADDED else len(self.old) - self.is_partly_saved
-        assert 2 <= len(self.places) <= most, self.places
+        assert len(self.places) >= 2, self.places
         self.hit = {min(self.places)} if fault == BAD else set(self.places)
         self.spare = [key for key in self.old if key != min(self.places)][:2]
         self.old = [key for key in self.old if key not in self.spare]
+
+    def _upload_until_spread(self):
+        """An upload's random id selects its disk. The added disk and the others each need three
+        photos, so that one is left to read when the two spare photos have been deleted."""
+        site = self.site
+        while not 3 <= len(site.places(self.disk)) <= len(site.photos) - 3:
+            assert len(site.photos) < 200, "uploads are not spread over the disks"
+            assert site.upload(self.node) == 200
 
     def _back_up_without_videos(self):
         site, saving = self.site, self.site.nodes[-1]
