@@ -172,7 +172,8 @@ class Trial:
             self._schedule_backup(self.disk if role == BACKUP else new_disk("backup"))
         assert site.eventually(60, site.is_healthy)
         self.places = site.places(self.disk)
-        assert len(self.places) >= 2, self.places
+        most = len(self.old) - 3 if self.is_added else len(self.old)
+        assert 2 <= len(self.places) <= most, self.places
         self.hit = {min(self.places)} if fault == BAD else set(self.places)
         self.spare = [key for key in self.old if key != min(self.places)][:2]
         self.old = [key for key in self.old if key not in self.spare]
