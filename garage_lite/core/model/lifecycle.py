@@ -68,14 +68,21 @@ KEPT_DAYS: Final = 30
 """How long a bucket with a bin keeps deleted and replaced files."""
 ABORT_DAYS: Final = 7
 """How long the buckets that the console and the presets create keep an unfinished upload."""
+_BIN_RULE_ID: Final = "expire-old-versions"
+_CONSOLE_ID_PREFIX: Final = "console-"
+"""Begins the id of each rule that `newRule` in the console's lifecycle.js makes."""
 
 
 def bin_document(days: int = KEPT_DAYS) -> LifecycleDocument:
     """Return the rules that a versioned bucket gets from the console."""
-    rule = LifecycleRule(
-        id="expire-old-versions", enabled=True, noncurrent_days=days, expired_marker=True
-    )
+    rule = LifecycleRule(id=_BIN_RULE_ID, enabled=True, noncurrent_days=days, expired_marker=True)
     return build_document([{**rule, "abort_days": ABORT_DAYS}])
+
+
+def is_console_rule(rule: LifecycleRule) -> bool:
+    """Return whether the console has made a rule, and not an S3 client or a preset."""
+    rule_id = rule.get("id", "")
+    return rule_id == _BIN_RULE_ID or rule_id.startswith(_CONSOLE_ID_PREFIX)
 
 
 # --- validation
@@ -350,6 +357,9 @@ class KeyEvaluator:
         self._newer: VersionSummary | None = None
         self.noncurrent_days = 0
         """After a REMOVE, the days of the rule that caused it."""
+        self.spares_last_content = False
+        """After a REMOVE, whether only rules of the console caused it. Those keep a file's last
+        content, while all others apply exactly as in S3."""
 
     def evaluate(self, version: VersionSummary) -> LifecycleAction:
         """Return the action for the next older version."""
@@ -362,7 +372,9 @@ class KeyEvaluator:
                 if not version.is_marker and self._is_due(version)
                 else LifecycleAction.KEEP
             )
-        self.noncurrent_days = min(self._passed_days(version, newer), default=0)
+        passed = list(self._passed_rules(version, newer))
+        self.noncurrent_days = min((rule["noncurrent_days"] for rule in passed), default=0)
+        self.spares_last_content = all(map(is_console_rule, passed))
         return LifecycleAction.REMOVE if self.noncurrent_days else LifecycleAction.KEEP
 
     @property
@@ -383,13 +395,15 @@ class KeyEvaluator:
         due = expiry(self._rules, version, self._calendar)
         return due is not None and due.at_ms <= self._now_ms
 
-    def _passed_days(self, version: VersionSummary, newer: VersionSummary) -> Iterator[int]:
-        """Return the days of each rule by which a noncurrent version has expired. It became
-        noncurrent when `newer` was created."""
+    def _passed_rules(
+        self, version: VersionSummary, newer: VersionSummary
+    ) -> Iterator[LifecycleRule]:
+        """Return each rule by which a noncurrent version has expired. It became noncurrent when
+        `newer` was created."""
         newer_noncurrent = self._count - 2
         since_ms = max(newer.mtime_ms, version.noncurrent_ms)
         return (
-            rule["noncurrent_days"]
+            rule
             for rule in self._rules
             if "noncurrent_days" in rule
             and _matches_version(rule, version)

@@ -9,6 +9,8 @@ still current, and other versions only after a quorum read has confirmed their s
 versions from which their age and position were taken. The bucket's settings are confirmed last,
 because those reads can take any length of time.
 
+A rule that the console has made keeps a file's last content, as emptying the bin does.
+
 In a bucket with Object Lock, the wall clock only selects the candidates. `AgreedTime` must then
 confirm that a date has passed, and that a noncurrent version has been so for the rule's days.
 """
@@ -60,10 +62,12 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.store.listing.pages import VersionEntry, version_entry
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.store.versions.last_content import History, read_last_contents
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.core.tasks import map_bounded
 
@@ -149,10 +153,16 @@ class _Key:
         self.name = name
         self.evaluator = evaluator
         self.newer = LiveVersionFilter()
-        self.newest: VersionTimestamp | None = None
+        self.newest: ObjectVersion | None = None
+        self.has_content = False
+        """Whether a version that is not empty has been evaluated."""
         self.previous: ObjectVersion | None = None
         self.staying: deque[VersionTimestamp] = deque(maxlen=1 + counted)
         """The last versions that are not removed: a successor, and those that a rule counts."""
+
+
+_Groups = dict[tuple[bytes, int], list[ObjectVersion]]
+"""Noncurrent versions by key and by the days of the rule."""
 
 
 class _Expired:
@@ -160,12 +170,23 @@ class _Expired:
         self.current: list[tuple[bytes, ObjectVersion]] = []
         self.due_ms: list[int] = []
         """When each of `current` expired, in a bucket with Object Lock."""
-        self.noncurrent: dict[tuple[bytes, int], list[ObjectVersion]] = {}
-        """By key and by the days of the rule."""
+        self.noncurrent: _Groups = {}
         self.newer: dict[bytes, set[VersionTimestamp]] = {}
         """By key, the versions because of which those have expired."""
+        self.newest_contents: list[History] = []
+        """For each key whose newest content has expired but may have to stay, its current version
+        and that content."""
         self.markers: list[tuple[bytes, VersionTimestamp]] = []
         self.count = 0
+
+
+def _without(expired: _Groups, kept: Iterable[VersionEntry]) -> _Groups:
+    """Return the expired versions except those that are kept."""
+    spared = {(entry.key, entry.timestamp) for entry in kept}
+    return {
+        (key, days): [each for each in versions if (key, each.timestamp) not in spared]
+        for (key, days), versions in expired.items()
+    }
 
 
 def _common_prefix(first: bytes, last: bytes) -> bytes:
@@ -285,7 +306,7 @@ class LifecycleScan:
         version = ObjectVersion.decode(timestamp_of(key), value)
         if not one.newer.admit(version) or version.is_tombstone:
             return
-        one.newest = one.newest or version.timestamp
+        one.newest = one.newest or version
         tags = from_attributes(version.attributes)
         newer, one.previous = one.previous, version
         since_ms = self._noncurrent_ms(version, newer, now_ms) if newer else 0
@@ -304,6 +325,11 @@ class LifecycleScan:
             group = one.name, one.evaluator.noncurrent_days
             found.noncurrent.setdefault(group, []).append(version)
             found.newer.setdefault(one.name, set()).update(one.staying)
+            if version.size > 0 and not one.has_content and one.evaluator.spares_last_content:
+                current = version_entry(one.name, one.newest, is_latest=True)
+                content = version_entry(one.name, version, is_latest=False)
+                found.newest_contents.append([current, content])
+        one.has_content |= version.size > 0
         if verdict is not LifecycleAction.REMOVE:
             one.staying.append(version.timestamp)
         found.count += verdict is not LifecycleAction.KEEP
@@ -331,7 +357,7 @@ class LifecycleScan:
     def _end_key(self, found: _Expired) -> None:
         one, self._key = self._key, None
         if one is not None and one.newest is not None and one.evaluator.has_expired_marker:
-            found.markers.append((one.name, one.newest))
+            found.markers.append((one.name, one.newest.timestamp))
             found.count += 1
 
     async def _delete(self, found: _Expired) -> int:
@@ -342,7 +368,9 @@ class LifecycleScan:
             found.current = [one for one, due_ms in pairs if due_ms <= self._passed_ms]
         if found.current and await self._may_delete():
             count += await expire_current(self._store.objects, bucket, found.current)
-        noncurrent = [(by, some, found.newer[by[0]]) for by, some in found.noncurrent.items()]
+        kept = await read_last_contents(self._store.objects, bucket.id, found.newest_contents)
+        removable = _without(found.noncurrent, kept)
+        noncurrent = [(by, some, found.newer[by[0]]) for by, some in removable.items() if some]
         count += sum([gone async for gone in map_bounded(self._remove_noncurrent, noncurrent)])
         count += sum([gone async for gone in map_bounded(self._remove_marker, found.markers)])
         return count

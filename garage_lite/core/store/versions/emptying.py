@@ -34,12 +34,7 @@ from garage_lite.core.model.confirmation import LATER, Confirmation
 from garage_lite.core.model.objects import NULL_VERSION_ID
 from garage_lite.core.store.buckets import Buckets
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.listing.pages import (
-    VersionEntry,
-    VersionListMarker,
-    VersionPage,
-    version_entry,
-)
+from garage_lite.core.store.listing.pages import VersionEntry, VersionListMarker, VersionPage
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.delete import DeleteKey
@@ -47,9 +42,8 @@ from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.versions.last_content import (
     LAST_CONTENT,
-    documents_to_read,
     histories_of,
-    last_content,
+    read_last_contents,
 )
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
@@ -296,23 +290,11 @@ class Emptying:
             newest = await page_after(self._listing, self._bucket.id, START, prefix=key, limit=2)
             entries = newest.entries + entries
         clock = self._objects.storage.clock
-        kept = [] if extent == "all" else await self._last_contents(entries)
+        histories = [] if extent == "all" else histories_of(entries)
+        kept = await read_last_contents(self._objects, self._bucket.id, histories)
         return PagePlanner(
             entries, extent, lambda entry: self._confirmed.is_recent(entry, clock), kept
         )
-
-    async def _last_contents(self, listed: Sequence[VersionEntry]) -> list[VersionEntry]:
-        """Return those of the listed versions that hold the last content of a file."""
-
-        async def current_entry(key: bytes) -> VersionEntry | None:
-            newest = await self._objects.newest(self._bucket.id, key)
-            return None if newest is None else version_entry(key, newest, is_latest=True)
-
-        histories = histories_of(listed)
-        reads = map_bounded(current_entry, [(key,) for key in documents_to_read(histories)])
-        documents = {entry.key: entry async for entry in reads if entry is not None}
-        found = (last_content(history, documents) for history in histories)
-        return [version for version in found if version is not None]
 
     async def _abort_uploads(self) -> bool:
         """Abort a page of uploads, and return whether another page is worth reading."""

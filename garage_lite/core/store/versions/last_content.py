@@ -1,12 +1,15 @@
-"""Finds the old versions that hold a file's last content, which freeing space must keep. Pure.
+"""Finds the old versions that hold a file's last content, which must not go with the bin.
 
 A program may save in several steps: it empties the document or moves it aside, and then uploads the
 new content. If a full quota or disk refuses that upload, the document is empty or missing, although
 nobody has deleted it. Its last content is then an old version, or a deleted file with another name.
-The owner is advised to free space at this very moment.
+The owner is advised to free space at this very moment, or may not notice the failure before the
+bin's period has ended.
 
 So a document's newest content stays while the document is empty, or while a save has moved it aside
 and written nothing in its place. A file that was emptied on purpose keeps one version too.
+
+Only `read_last_contents` does I/O.
 """
 
 from __future__ import annotations
@@ -17,9 +20,12 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from garage_lite.core.ids import BucketId
 from garage_lite.core.model.former_names import former_paths, moved_version
 from garage_lite.core.model.system_files import is_clearly_temporary
-from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.store.listing.pages import VersionEntry, version_entry
+from garage_lite.core.store.objects.service import Objects
+from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.coded import coded
 
 LAST_CONTENT: Final = coded(
@@ -128,3 +134,18 @@ def last_content(history: History, documents: Mapping[bytes, VersionEntry]) -> V
         if _is_unsaved(documents.get(left.document), left, content, deleted_ms=current.mtime_ms):
             return content
     return None
+
+
+async def read_last_contents(
+    objects: Objects, bucket: BucketId, histories: Sequence[History]
+) -> list[VersionEntry]:
+    """Return those versions of the histories that hold the last content of a file."""
+
+    async def current_entry(key: bytes) -> VersionEntry | None:
+        newest = await objects.newest(bucket, key)
+        return None if newest is None else version_entry(key, newest, is_latest=True)
+
+    reads = map_bounded(current_entry, [(key,) for key in documents_to_read(histories)])
+    documents = {entry.key: entry async for entry in reads if entry is not None}
+    found = (last_content(history, documents) for history in histories)
+    return [version for version in found if version is not None]

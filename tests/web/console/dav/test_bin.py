@@ -1,12 +1,15 @@
-"""What a person deletes on a drive is in the bin, and freeing space keeps a file's last content."""
+"""What a person deletes on a drive is in the bin, and a file's last content stays there."""
 
 from contextlib import closing
 
 import pytest
 
 from garage_lite.core.errors import DiskFull
+from garage_lite.core.model.lifecycle import DAY_MS, Calendar, bin_document
 from garage_lite.core.store.files.tree import Tree
 from garage_lite.core.store.versions import emptying
+from garage_lite.core.workers import lifecycle_scan
+from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.web.admin.handlers.versioning import empty_some
 from tests.sim.folders.simulated import store_of
 from tests.web.console.dav.simulated import BUCKET, Box
@@ -230,26 +233,27 @@ def test_emptying_the_bin_keeps_a_safety_copy_that_could_not_return(box, placeho
         assert box.histories()["a~"] == [b"last"]
 
 
-@pytest.mark.parametrize(
-    ("steps", "expected"),
-    [
-        ("PUT a, PUT a saved", {"a": [b"saved"]}),
-        ("PUT a, DELETE a", {}),
-        ("MOVE a a~, DELETE a~, PUT a saved", {"a": [b"saved"]}),
-        ("MOVE a a~, DELETE a~, PUT a saved, DELETE a", {}),
-        ("MOVE a a~, MOVE a~ a, DELETE a", {}),
-        ("MOVE a a~, MOVE a~ a, MOVE a b, DELETE b", {}),
-        ("MOVE a a~, PUT a saved, MOVE a a.tmp, DELETE a~", {"a.tmp": [b"saved"]}),
-        ("MOVE a a.bak, DELETE a.bak", {}),
-        ("PUT a.bak old, MOVE a a.bak, DELETE a.bak", {}),
-        ("MKCOL in, MOVE a in/a.tmp, DELETE in/a.tmp", {"in/": [b""]}),
-        ("MOVE a a.bak, PUT a saved, DELETE a.bak", {"a": [b"saved"]}),
-        ("MOVE a b, MOVE b c, MOVE c d, MOVE d e, PUT a, DELETE e", {"a": [b""]}),
-        ("MKCOL in, MOVE a in/a, PUT a, DELETE in/a", {"a": [b""], "in/": [b""]}),
-        ("MOVE a a.bak, PUT a, DELETE a.bak, DELETE a", {}),
-        ("MOVE a b, PUT a", {"a": [b""], "b": [b"last"]}),
-    ],
-)
+FINISHED = [
+    ("PUT a, PUT a saved", {"a": [b"saved"]}),
+    ("PUT a, DELETE a", {}),
+    ("MOVE a a~, DELETE a~, PUT a saved", {"a": [b"saved"]}),
+    ("MOVE a a~, DELETE a~, PUT a saved, DELETE a", {}),
+    ("MOVE a a~, MOVE a~ a, DELETE a", {}),
+    ("MOVE a a~, MOVE a~ a, MOVE a b, DELETE b", {}),
+    ("MOVE a a~, PUT a saved, MOVE a a.tmp, DELETE a~", {"a.tmp": [b"saved"]}),
+    ("MOVE a a.bak, DELETE a.bak", {}),
+    ("PUT a.bak old, MOVE a a.bak, DELETE a.bak", {}),
+    ("MKCOL in, MOVE a in/a.tmp, DELETE in/a.tmp", {"in/": [b""]}),
+    ("MOVE a a.bak, PUT a saved, DELETE a.bak", {"a": [b"saved"]}),
+    ("MOVE a b, MOVE b c, MOVE c d, MOVE d e, PUT a, DELETE e", {"a": [b""]}),
+    ("MKCOL in, MOVE a in/a, PUT a, DELETE in/a", {"a": [b""], "in/": [b""]}),
+    ("MOVE a a.bak, PUT a, DELETE a.bak, DELETE a", {}),
+    ("MOVE a b, PUT a", {"a": [b""], "b": [b"last"]}),
+]
+"""Requests that leave no failed save, and what stays of them."""
+
+
+@pytest.mark.parametrize(("steps", "expected"), FINISHED)
 def test_freeing_space_removes_what_is_no_last_content(box, steps, expected):
     send(box.dav, f"PUT a first, PUT a last, {steps}")
     assert free_space(box, "history") == []
@@ -282,3 +286,83 @@ def test_emptying_a_whole_bucket_keeps_no_last_content(box):
     send(box.dav, "PUT a last, PUT a")
     assert free_space(box, "all") == []
     assert box.entries() == []
+
+
+# --- the end of the bin's period
+
+(BIN_RULE,) = bin_document(30)["rules"]
+ADDED_RULE = BIN_RULE | {"id": "console-m5x1k2"}
+"""What Bucket settings > Protection adds to a bucket that had no such rule."""
+S3_RULE = BIN_RULE | {"id": "from a client"}
+
+
+def expire(box, rules, days=40):
+    """Run three nightly scans, as a delete marker goes only in the one after its versions."""
+    node = box.node
+    box.run(node.buckets.configure(box.id, {"lifecycle": {"rules": rules}}))
+    services = LifecycleServices(node.tables, node.objects, node.uploads)
+    for night in range(days, days + 3):
+        scan = LifecycleScan(services, node.catalog, node.catalog.resolve(BUCKET), Calendar())
+        now_ms = box.now_ms() + night * DAY_MS
+        position = box.run(scan.step(None, now_ms)).next
+        while position is not None:
+            position = box.run(scan.step(position, now_ms)).next
+
+
+@pytest.mark.parametrize("deletions", [1, 100])
+@pytest.mark.parametrize(("steps", "expected"), FAILED_SAVES.values(), ids=FAILED_SAVES)
+def test_the_last_content_outlasts_the_period(box, monkeypatch, steps, expected, deletions):
+    monkeypatch.setattr(lifecycle_scan, "STEP_DELETIONS", deletions)
+    send(box.dav, f"PUT a first, PUT a second, PUT a last, {steps}")
+    send(box.dav, "PUT a2 1, PUT a2 2, PUT b 1, DELETE b")
+    expire(box, [BIN_RULE])
+    assert box.histories() == expected | {"a2": [b"2"]}
+
+
+@pytest.mark.parametrize(("steps", "expected"), FINISHED)
+def test_the_period_ends_for_what_is_no_last_content(box, steps, expected):
+    send(box.dav, f"PUT a first, PUT a last, {steps}")
+    expire(box, [BIN_RULE])
+    assert box.histories() == expected
+
+
+def test_only_the_newest_content_outlasts_the_period(box):
+    for content in (b"first", b"", b"last", b""):  # A drive would not keep the first empty one.
+        box.write("a", content)
+    expire(box, [BIN_RULE])
+    assert box.histories() == {"a": [b"last", b""]}
+
+
+@pytest.mark.parametrize("placeholder", ["", "PUT a, "])
+def test_a_safety_copy_that_could_not_return_outlasts_the_period(box, placeholder):
+    send(box.dav, f"PUT a first, PUT a last, MOVE a a~, {placeholder}PUT b")
+    box.fail(Tree, "rename", DiskFull())
+    send(box.dav, "DELETE a~")
+    expire(box, [BIN_RULE])
+    assert box.histories()["a~"] == [b"last"]
+
+
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        ([ADDED_RULE], [b"last", b""]),
+        ([BIN_RULE, ADDED_RULE], [b"last", b""]),
+        ([BIN_RULE, S3_RULE | {"noncurrent_days": 90}], [b"last", b""]),
+        ([BIN_RULE, S3_RULE | {"prefix": "b"}], [b"last", b""]),
+        ([BIN_RULE, S3_RULE], [b""]),
+        ([S3_RULE], [b""]),
+    ],
+)
+def test_only_a_rule_from_a_client_removes_the_last_content(box, rules, expected):
+    send(box.dav, "PUT a first, PUT a last, PUT a")
+    expire(box, rules)
+    assert box.histories() == {"a": expected}
+
+
+@pytest.mark.parametrize(("steps", "expected"), [("PUT a new", {"a": [b"new"]}), ("DELETE a", {})])
+def test_the_last_content_expires_once_its_file_is_written_or_deleted(box, steps, expected):
+    send(box.dav, "PUT a last, PUT a")
+    expire(box, [BIN_RULE])
+    send(box.dav, steps)
+    expire(box, [BIN_RULE], days=80)
+    assert box.histories() == expected
