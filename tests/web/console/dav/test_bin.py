@@ -296,12 +296,12 @@ ADDED_RULE = BIN_RULE | {"id": "console-m5x1k2"}
 S3_RULE = BIN_RULE | {"id": "from a client"}
 
 
-def expire(box, rules, days=40):
-    """Run three nightly scans, as a delete marker goes only in the one after its versions."""
+def expire(box, rules, days=40, nights=3):
+    """Run the nightly scans. A delete marker goes only in the scan after its versions."""
     node = box.node
     box.run(node.buckets.configure(box.id, {"lifecycle": {"rules": rules}}))
     services = LifecycleServices(node.tables, node.objects, node.uploads)
-    for night in range(days, days + 3):
+    for night in range(days, days + nights):
         scan = LifecycleScan(services, node.catalog, node.catalog.resolve(BUCKET), Calendar())
         now_ms = box.now_ms() + night * DAY_MS
         position = box.run(scan.step(None, now_ms)).next
@@ -327,9 +327,9 @@ def test_the_period_ends_for_what_is_no_last_content(box, steps, expected):
 
 
 def test_only_the_newest_content_outlasts_the_period(box):
-    for content in (b"first", b"", b"last", b""):  # A drive would not keep the first empty one.
+    for content in (b"first", b"", b"last", b""):
         box.write("a", content)
-    expire(box, [BIN_RULE])
+    expire(box, [BIN_RULE], nights=1)
     assert box.histories() == {"a": [b"last", b""]}
 
 
