@@ -16,7 +16,7 @@ from garage_lite.core.store.files.selection import parent_of
 from garage_lite.core.store.files.tree import Name
 from garage_lite.core.text.normalize import composed
 
-SAVE_HAS_FAILED: Final = "Saving this file has just failed, so it is kept for one minute."
+SAVE_HAS_FAILED: Final = "A save in this folder has just failed, so this file stays for one minute."
 _KEPT_SECONDS: Final = 60
 _REMEMBERED_MAX: Final = 256
 """Beyond this many, the oldest failure is forgotten even if its minute has not passed."""
