@@ -137,6 +137,10 @@ def _paths_of_job(fields: Mapping[str, Any]) -> dict[str, Any]:
     if "to" in fields:
         target = "".join(filter(_is_text, [fields["to"], fields.get("name")]))
         paths["to"] = target or "/"
+    targets = fields.get("targets")
+    if isinstance(targets, list) and targets and _is_text(targets[0]):
+        folder, _, _ = targets[0].removesuffix("/").rpartition("/")
+        paths["to"] = targets[0] if len(targets) == 1 else f"{folder}/"
     return paths
 
 

@@ -13,9 +13,14 @@ A request has `kind`, and either `keys` or `everything`: {folder, search, except
                  `replace` overwrites files, `skip` starts a move although some files must stay,
                  and `access` is "follows" or "ends" for the grants and links that are in doubt.
                  `keepBoth` adds a number to each selected file or folder whose name is taken.
+                 `targets` has the whole new name of each of `keys`, in place of `to`.
+    delete       `toBin` refuses the request unless the bucket has a bin.
     restore      `deletions` names the row of the bin for each of `keys` or `except`. Without it,
                  `period` limits `keys` to what was deleted in [first, last], in ms. `deletion`
                  limits `everything` to one deletion.
+
+With `withUndo`, the response to a move or deletion has `undo` (undo.py). It is null, or the
+`bucketId` and the `fields` of the request that takes the job back.
 """
 
 from __future__ import annotations
@@ -32,7 +37,7 @@ from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.bin import BinSelection
 from garage_lite.core.store.files.effects import Comparison, Party, devices_at, party_of
 from garage_lite.core.store.files.following_rules import LOWERED, Fate, Plan
-from garage_lite.core.store.files.selection import Item, Selection, parent_of
+from garage_lite.core.store.files.selection import Item, Selection, outermost, parent_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
 from garage_lite.core.tasks import yielding
@@ -49,6 +54,12 @@ from garage_lite.web.console.objects.request import (
     key_from,
     object_handler,
     requested_files,
+)
+from garage_lite.web.console.objects.undo import (
+    MOVED_ITEMS_MAX,
+    has_bin,
+    undo_of_deletion,
+    undo_of_move,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 
@@ -136,9 +147,24 @@ def _bin_selection(ctx: RequestContext, fields: dict[str, Any]) -> BinSelection:
     return BinSelection(folder=folder, search=search, within=within, excluded=rows)
 
 
+def _with_targets(ctx: RequestContext, fields: dict[str, Any]) -> Selection:
+    keys = _keys(ctx, fields.get("keys"), "keys")
+    targets = _keys(ctx, fields["targets"], "targets")
+    if not keys or len(keys) != len(targets):
+        raise _invalid(ctx, "targets")
+    items = sorted(map(Item, keys, targets))
+    changes_type = any(item.is_folder != item.target.endswith(b"/") for item in items)
+    is_nested = any(len(outermost(names)) < len(names) for names in (keys, targets))
+    if changes_type or is_nested:
+        raise _invalid(ctx, "targets")
+    return Selection(tuple(items))
+
+
 async def _transferred(
     ctx: RequestContext, fields: dict[str, Any], target: Files, *, is_same_bucket: bool
 ) -> Selection:
+    if "targets" in fields:
+        return _with_targets(ctx, fields)
     (keys, folder, search), to = _chosen(ctx, fields), _folder(ctx, fields.get("to"), "to")
     name = None if fields.get("name") is None else key_from(fields["name"])
     if name is not None and (folder is not None or len(keys) > 1 or b"/" in name):
@@ -157,15 +183,15 @@ async def _transferred(
     return Selection(tuple(items)) if is_distinct else chosen
 
 
-async def _named_items(ctx: RequestContext, files: Files, chosen: Selection) -> Sequence[Item]:
+async def _named_items(files: Files, chosen: Selection, limit: int) -> Sequence[Item]:
+    """Return the selected entries by name, or none for a search or a folder with more entries."""
     if not chosen.is_contents:
         return chosen.items
-    page = await files.list_folder(chosen.items[0].source, limit=KEYS_MAX)
+    if chosen.search:
+        return ()
+    page = await files.list_folder(chosen.items[0].source, limit=limit)
     keys = sorted([*page.prefixes, *(each.key for each in page.entries)])
-    items = [Item(key, new) for key in keys if (new := chosen.target_of(key))]
-    if chosen.search or page.next or not items:
-        raise bad_request(ctx.t("folders.both_by_name"))
-    return items
+    return () if page.next else [Item(key, new) for key in keys if (new := chosen.target_of(key))]
 
 
 async def _with_free_names(items: Sequence[Item], target: Files) -> Selection:
@@ -192,6 +218,8 @@ async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) ->
         deleted = _bin_selection(ctx, fields)
         return asked(source, Selection(tuple(map(Item, deleted.prefixes))), deleted=deleted)
     if kind is Kind.DELETE:
+        if fields.get("toBin") and not has_bin(files):
+            raise AdminError("InvalidRequest", ctx.t("folders.no_bin"))
         keys, folder, search = _chosen(ctx, fields)
         if folder is None:
             return asked(source, Selection.of_keys(keys))
@@ -199,7 +227,13 @@ async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) ->
     target = await files_in(ctx, str(fields["bucket"])) if "bucket" in fields else files
     chosen = await _transferred(ctx, fields, target, is_same_bucket=target.bucket.id == source)
     if fields.get("keepBoth") is True:
-        chosen = await _with_free_names(await _named_items(ctx, files, chosen), target)
+        if not (items := await _named_items(files, chosen, KEYS_MAX)):
+            raise bad_request(ctx.t("folders.both_by_name"))
+        chosen = await _with_free_names(items, target)
+    elif fields.get("withUndo") and files.rights.may_list(chosen.items[0].source, deep=True):
+        # Only entries that are selected by name can be told from the destination's own.
+        items = await _named_items(files, chosen, MOVED_ITEMS_MAX)
+        chosen = Selection(tuple(items)) if items else chosen
     replace, skip = (fields.get(name) is True for name in ("replace", "skip"))
     whole = asked(target.bucket.id, chosen, replace, skip, access_choice(ctx, fields))
     return await _apart_from_target(ctx, files, whole) if whole.target == source else whole
@@ -258,8 +292,13 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
     is_pair = isinstance(confirmed, list) and [*map(type, confirmed)] == [int, int]
     if confirmed and not (is_pair and min(confirmed) > 0 and asked.replace):
         raise _invalid(ctx, "confirmed")
+    jobs, undo = await folder_jobs(ctx), None
+    if fields.get("withUndo") and asked.kind is Kind.MOVE:
+        undo = await undo_of_move(jobs, asked)
     record = await started(ctx, asked, confirmed=Moment(*confirmed) if confirmed else None)
-    return as_json({"job": _job_json(ctx, await folder_jobs(ctx), record)})
+    if fields.get("withUndo") and asked.kind is Kind.DELETE:
+        undo = undo_of_deletion(files, record)
+    return as_json({"job": _job_json(ctx, jobs, record), "undo": undo})
 
 
 async def preview(ctx: RequestContext) -> web.StreamResponse:
