@@ -259,7 +259,7 @@ def account_advice(bucket: Bucket, *, may_empty_bin: bool) -> str:
     if may_empty_bin:
         return coded(
             "quota.empty_bin",
-            "{why} To get room now, open Deleted files in the console and press Empty the bin, or"
+            "{why} To get room now, open the bin in the console and press Empty the bin, or"
             " ask the administrator for more space.",
             why=kept[0],
         )

@@ -19,7 +19,7 @@ from garage_lite.web.admin.service import requested_operation
 from garage_lite.web.console.state.context import AttachedNode, RequestContext, Route
 from garage_lite.web.console.state.network import is_from_home
 
-_PAGES: Final = ("/", "/login", "/api/session")
+_PAGES: Final = ("/", "/login", "/api/session", "/api/places")
 _FILES: Final = ("/api/objects/", "/api/search", "/api/links")
 _READING_POSTS: Final = ("/zip", "/zip/check", "/folders/find")
 _READING_OPERATIONS: Final = ("ListBucketsInfo", "GetBucketInfo", "GetBucketVersionUsage")

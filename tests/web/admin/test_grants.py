@@ -192,8 +192,8 @@ async def test_a_person_and_their_space_are_made_together_or_not_at_all(family):
 @pytest.mark.parametrize(
     ("may_remove", "policy", "remedy"),
     [
-        (False, "", "To get room now, open Deleted files"),
-        (True, "", "To get room now, open Deleted files"),
+        (False, "", "To get room now, open the bin"),
+        (True, "", "To get room now, open the bin"),
         (True, KEEPS_VERSIONS, "To get room now, ask the administrator"),
     ],
 )

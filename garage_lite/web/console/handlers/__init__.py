@@ -7,6 +7,7 @@ credentials      checks of sessions, passwords and second factors
 welcome          the link by which a new member sets a password
 logins           the list of the user's logins, and ending them
 profile          the user's own password and second factor
+places           the sidebar's places and the free space
 member_operations  enforces what an operation's declaration lets a member do
 devices          connecting a device, and shutting out a lost one
 mass_changes     the alerts about many deleted or replaced files

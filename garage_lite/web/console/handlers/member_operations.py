@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, assert_never
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import ACCOUNT_KEYS_MAX
-from garage_lite.core.model.accounts import CREATOR, NAME_CHARS_MAX, Level
+from garage_lite.core.model.accounts import NAME_CHARS_MAX, Level
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.bucket_settings import SETTINGS, WEBSITE, ShownTo
 from garage_lite.core.store.files.rights import not_yours
@@ -32,6 +32,7 @@ from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.console.state.context import RequestContext
 from garage_lite.web.console.state.rights import (
+    is_own_space,
     manages,
     may_create,
     principal_of,
@@ -168,9 +169,7 @@ def _for_member(
         for each in rights.folders()
     ]
     own = {"folders": folders, "website": manages, "owner": _is_owner(ctx, bucket)}
-    # The console calls such a bucket "My files". A name that someone has chosen is shown as it is.
-    is_unnamed = any(name.endswith("private") for name in full["globalAliases"])
-    own["hasDefaultName"] = is_unnamed and bucket.documents.get(CREATOR) == ctx.account_id
+    own["hasDefaultName"] = is_own_space(ctx, bucket)
     own["emptiesBin"] = rights.catalog.identity(ctx.account_id).may_empty_bin(bucket)
     shown = {name: full.get(name) for name in names if name in full}
     if conflicts := full.get("websiteConflicts"):

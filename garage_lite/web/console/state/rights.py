@@ -5,6 +5,7 @@ from __future__ import annotations
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import CREATOR, Level
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.store.catalog.bucket_rows import global_aliases_of
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights, may_create_bucket, not_yours
 from garage_lite.core.tasks import yielding
@@ -41,6 +42,13 @@ async def start_folder(ctx: RequestContext) -> dict[str, str] | None:
         return None
     folders = rights_of(ctx, buckets[0]).folders() if ctx.is_member else [""]
     return {"id": buckets[0].id.hex(), "folder": folders[0]} if len(folders) == 1 else None
+
+
+def is_own_space(ctx: RequestContext, bucket: Bucket) -> bool:
+    """Return whether the console calls a bucket "My files". A name that someone has chosen for a
+    private space is shown as it is."""
+    is_unnamed = any(name.endswith("private") for name in global_aliases_of(bucket))
+    return ctx.is_member and is_unnamed and bucket.documents.get(CREATOR) == ctx.account_id
 
 
 def manages(ctx: RequestContext, bucket: str) -> bool:

@@ -8,6 +8,9 @@ import { useEffect, useRef, useState } from "./view.js";
 
 const RETRY_MS = 3000;
 const QUIET_MS = 400;
+/** The node answers each wait after half a second at most. */
+const BRIEF_WAITS = 3;
+let lastStart = null;
 const changeTimers = new Map();
 /** The ids of the jobs that an open dialog shows. The list in the corner leaves them out. */
 export const inDialogs = new Set();
@@ -25,18 +28,50 @@ export async function previewJob(bucket, fields) {
   return found;
 }
 
-/** Start a job and return it. Throws if the node refuses. */
-export const startJob = async (bucket, { password, ...fields }) =>
-  (await request(`/api/objects/${bucket}/jobs`, { body: fields, password })).job;
+/**
+ * Start a job and return it. Throws if the node refuses. `undoes` is the job that this one takes
+ * back, if it does.
+ */
+export async function startJob(bucket, { password, undoes, ...fields }) {
+  emit("job-starting");
+  const { job, undo } = await request(`/api/objects/${bucket}/jobs`, { body: fields, password });
+  lastStart = { id: job.id, fields, undo, undoes };
+  return job;
+}
+
+/** Return {fields, undo, undoes} for the last job that this page has started, and else {}. */
+export const startOf = (job) => (lastStart?.id === job.id ? lastStart : {});
+
+/**
+ * Start a job without a dialog. Return it if it ends cleanly within moments. Otherwise return null,
+ * and leave it to the list in the corner. Throws if the node refuses.
+ */
+export async function runBriefly(bucket, fields) {
+  let job = await startJob(bucket, fields);
+  inDialogs.add(job.id);
+  try {
+    for (let waits = 0; waits < BRIEF_WAITS && isActive(job); waits++)
+      job = await request(`/api/jobs/${job.id}`, { query: { wait: 1 } });
+    if (isClean(job)) {
+      await dismissJob(job);
+      inDialogs.delete(job.id);
+      return job;
+    }
+  } catch (error) {
+    console.warn(error); // The job has started, so the list will show what becomes of it.
+  }
+  release(job.id);
+  return null;
+}
 
 export const cancelJob = (job) => request(`/api/jobs/${job.id}/cancel`, { body: {} });
 
 export const dismissJob = (job) => request(`/api/jobs/${job.id}`, { method: "DELETE" });
 
 /** Tell the open lists that a bucket's files have changed, once the changes pause. */
-export function announceChange(bucket) {
+export function announceChange(bucket, quietMs = QUIET_MS) {
   clearTimeout(changeTimers.get(bucket));
-  changeTimers.set(bucket, setTimeout(emit, QUIET_MS, `files-changed ${bucket}`));
+  changeTimers.set(bucket, setTimeout(emit, quietMs, `files-changed ${bucket}`));
 }
 
 /** Call `changed` after an upload to this bucket, or a job in it that no dialog shows. */

@@ -12,6 +12,9 @@ const may = (right) => ({ member }, key) => !member || member.folders.some((each
 export const mayWrite = (bucket, key) => !isReadOnly() && may("write")(bucket, key);
 export const deletesVersions = (bucket, key) => !isReadOnly() && may("deleteVersions")(bucket, key);
 export const seesVersions = may("versions");
+/** Above a member's folders, the bin shows what was deleted from all of them. */
+export const hasBinBelow = (bucket, at) =>
+  seesVersions(bucket, at) || bucket.member.folders.some(({ folder, versions }) => versions && folder.startsWith(at));
 /** Whether the user may write the file, or somewhere in the folder. */
 export const mayWriteBelow = (bucket, key) =>
   mayWrite(bucket, key) || (!isReadOnly() && /(^|\/)$/.test(key) && bucket.member.folders.some((each) => each.write && each.folder.startsWith(key)));

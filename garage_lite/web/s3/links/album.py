@@ -1,4 +1,4 @@
-"""Renders files as the tiles of a grid, with the markup and the style sheet of the console's grid.
+"""Renders files as the tiles of a grid. The console's photos.css and tiles.js show them.
 
 Each tile is a plain link. photos/link-page.js reads its `data-` attributes and opens the viewer.
 """

@@ -1,21 +1,23 @@
 // The files panel: the list of buckets, or the page of the selected one.
 import { request, useQuery } from "../api.js";
+import { HeaderButton, HeaderSearch } from "../parts/header.js";
 import { Icon } from "../parts/icon.js";
 import { lazy, withTexts } from "../parts/lazy.js";
-import { matching, PagedList, readAll, SearchBox, sortedBy } from "../parts/list.js";
+import { matching, PagedList, readAll, sortedBy } from "../parts/list.js";
 import { ProgressBar, QueryResult, Spinner } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, number, sanitizeName, t } from "../texts.js";
 import { isReadOnly, user } from "../user.js";
 import { html, useEffect, useMemo, useState } from "../view.js";
+import { TypeIcon } from "./bucket/browser/file-types.js";
 import { titleOf } from "./bucket/name.js";
 import { AccountQuota, StateTags } from "./bucket/state.js";
 
 const Bucket = lazy(() => import("./bucket/bucket.js"), "Bucket", Spinner);
 const Create = lazy(() => withTexts(import("./bucket/create.js")), "Create");
 const Results = lazy(() => withTexts(import("./bucket/search-all.js")), "Results");
-const ShareLinks = lazy(() => withTexts(import("./bucket/share-links.js")), "ShareLinks");
+const LinksPage = lazy(() => withTexts(import("./bucket/share-links.js")), "LinksPage");
 const Space = lazy(() => withTexts(import("./bucket/versions/space.js")), "Space");
 const TransferPage = lazy(() => withTexts(import("./transfer/page.js")), "TransferPage");
 
@@ -28,7 +30,7 @@ const mayTransfer = () => user.administrator && !isReadOnly();
 export function Panel({ parts, query }) {
   if (parts[0] === "transfer" && mayTransfer()) return html`<${TransferPage} />`;
   if (parts[0] === "space") return html`<${Space} query=${query} />`;
-  if (parts[0] === "links") return html`<${Title}>${t("shell.buckets")}<//><${ShareLinks} />`;
+  if (parts[0] === "links") return html`<${LinksPage} />`;
   return parts[0]
     ? html`<${Bucket} key=${parts[0]} id=${parts[0]} tab=${parts[1]} query=${query} />`
     : html`<${Buckets} query=${query} />`;
@@ -37,26 +39,54 @@ export function Panel({ parts, query }) {
 function Buckets({ query }) {
   const result = useQuery(fetchBuckets, [], SECONDS);
   const [creating, setCreating] = useState(false);
-  const { data: { account: own, createsBuckets } = user } = useQuery(
-    async () => (user.administrator ? user : request("/api/session")),
-    [],
-  );
-  const create =
-    createsBuckets &&
-    !isReadOnly() &&
-    html`<button class="button primary" onClick=${() => setCreating(true)}><${Icon} name="plus" />${t("buckets.create")}</button>`;
-  return html`
-    <header class="spread"><${Title}>${t("shell.buckets")}<//><div class="row">
-      <a class="button" href=${to("buckets", "space")}>${t("space.title")}</a>
-      ${!isReadOnly() && html`<a class="button" href=${to("buckets", "links")}>${t("links.title")}</a>`}
-      ${mayTransfer() && html`<a class="button" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}${result.data?.length > 0 && create}</div></header>
-    <${QueryResult} result=${result}>${(buckets) =>
-      buckets.length
-        ? html`<${SearchAll} buckets=${buckets} query=${query} />`
-        : html`<div class="card empty"><h2>${t(create ? "buckets.none" : "files.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>${create}</div>`}<//>
-    ${!user.administrator && own.quota !== null && html`<p class="soft">${t("people.used", { size: own.usedBytes === null ? "?" : bytes(own.usedBytes), limit: bytes(own.quota) })}</p>`}
+  const [typed, setTyped] = useSearch(query);
+  // A member's rights and usage may have changed since the login.
+  const session = useQuery(async () => (user.administrator ? user : request("/api/session")), []);
+  const { account, createsBuckets } = session.data ?? user;
+  const create = createsBuckets && !isReadOnly() && (() => setCreating(true));
+  const hasBuckets = result.data?.length > 0;
+  const contents = (buckets) =>
+    buckets.length
+      ? html`<${Places} buckets=${buckets} search=${typed.trim()} />`
+      : html`<${NoBuckets} create=${create} />`;
+  return html`<div class="places-page">
+    <header class="page-head">
+      <div class="head-title"><${Title}>${t("files.all")}<//></div>
+      ${hasBuckets && html`<${HeaderSearch} label=${t("finder.label")} value=${typed} setValue=${setTyped} />`}
+      ${
+        hasBuckets &&
+        create &&
+        html`<${HeaderButton} icon="plus" text=${t("buckets.create")} hasLabel onClick=${create} />`
+      }</header>
+    <${QueryResult} result=${result}>${contents}<//>
+    <div class="row places-foot">
+      <a class="button quiet" href=${to("buckets", "space")}>${t("space.title")}</a>
+      ${mayTransfer() && html`<a class="button quiet" href=${to("buckets", "transfer")}>${t("transfer.title")}</a>`}
+      ${!user.administrator && account.quota !== null && html`<${OwnQuota} ...${account} />`}</div></div>
     ${creating && html`<${Create} close=${() => setCreating(false)} />`}`;
 }
+
+/** Return the text of the search and its setter. The address has it too. */
+function useSearch(query) {
+  const [typed, setTyped] = useState(query.get("search") ?? "");
+  useEffect(() => setTyped(query.get("search") ?? ""), [query]);
+  const type = (search) => {
+    setTyped(search);
+    // The browser's Back button then returns from a result to the results.
+    history.replaceState(history.state, "", to("buckets", { search }));
+  };
+  return [typed, type];
+}
+
+const NoBuckets = ({ create }) => html`<div class="empty">
+  <h2>${t(create ? "buckets.none" : "files.none")}</h2><p>${t(create ? "buckets.what" : "people.ask")}</p>
+  ${
+    create &&
+    html`<button class="button primary" onClick=${create}><${Icon} name="plus" />${t("buckets.create")}</button>`
+  }</div>`;
+
+const OwnQuota = ({ usedBytes, quota }) => html`<p class="soft">
+  ${t("people.used", { size: usedBytes === null ? "?" : bytes(usedBytes), limit: bytes(quota) })}</p>`;
 
 const namesOf = ({ bucket, name }) => [name, ...bucket.globalAliases].join(" ");
 
@@ -71,42 +101,29 @@ function placesOf(buckets) {
   return sortedBy(places, ({ bucket, name }) => (bucket.member?.hasDefaultName ? "" : name));
 }
 
-/** The buckets, with one search for their names and their files. */
-function SearchAll({ buckets, query }) {
-  const [typed, setTyped] = useState(query.get("search") ?? "");
-  useEffect(() => setTyped(query.get("search") ?? ""), [query]);
+/** The places whose names match the search, and below them the files that do. */
+function Places({ buckets, search }) {
   const places = useMemo(() => placesOf(buckets), [buckets]);
-  if (places.length < 2) return html`<${Table} places=${places} />`;
-  const search = typed.trim();
   const named = matching(places, namesOf, search);
-  const type = ({ target }) => {
-    setTyped(target.value);
-    // The browser's Back button then returns from a result to the results.
-    history.replaceState(history.state, "", to("buckets", { search: target.value }));
-  };
-  return html`
-    <div class="files-view"><${SearchBox} label=${t("finder.label")} value=${typed} onInput=${type} /></div>
-    ${named.length > 0 && html`<${Table} places=${named} />`}
+  const table = (shown) => html`<table class="place-list">
+    <thead><tr><th>${t("buckets.name")}</th><th class="number">${t("buckets.size")}</th>
+      <th class="number wide-only">${t("buckets.objects")}</th><th class="wide-only">${t("buckets.limit")}</th></tr>
+    </thead>
+    <tbody>${shown.map((place) => html`<${Row} key=${place.bucket.id + place.folder} ...${place} />`)}</tbody></table>`;
+  return html`${named.length > 0 && html`<${PagedList} items=${named}>${table}<//>`}
     ${search && html`<${Results} key=${search} buckets=${buckets} search=${search} />`}`;
 }
 
-function Table({ places }) {
-  return html`<${PagedList} items=${places}>${(shown) => html`
-    <div class="table" tabindex="0" role="region" aria-label=${t("shell.buckets")}><table>
-      <thead><tr><th>${t("buckets.name")}</th><th class="number">${t("buckets.size")}</th>
-        <th class="number wide-only">${t("buckets.objects")}</th><th class="wide-only">${t("buckets.limit")}</th></tr></thead>
-      <tbody>${shown.map(
-        ({ bucket, folder, name, above }) => html`
-        <tr key=${bucket.id + folder}>
-          <th scope="row"><a class="row-link" href=${to("buckets", bucket.id, "files", { at: folder })}>${name}</a>
-            ${" "}<${StateTags} bucket=${bucket} isBrief />
-            <div class="soft small-text">${above.join(" / ")}</div></th>
-          <td class="number">${!folder && "bytes" in bucket ? bytes(bucket.bytes) : "–"}</td>
-          <td class="number wide-only">${!folder && "bytes" in bucket ? number(bucket.objects) : "–"}</td>
-          <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td>
-        </tr>`,
-      )}</tbody>
-    </table></div>`}<//>`;
+function Row({ bucket, folder, name, above }) {
+  const isCounted = !folder && "bytes" in bucket;
+  return html`<tr>
+    <th scope="row"><div class="place-name"><${TypeIcon} entry=${{ key: "/" }} /><div>
+      <a class="row-link" href=${to("buckets", bucket.id, "files", { at: folder })}>${name}</a>
+      ${" "}<${StateTags} bucket=${bucket} shown="unusual" />
+      <div class="soft small-text">${above.join(" / ")}</div></div></div></th>
+    <td class="number">${isCounted ? bytes(bucket.bytes) : "–"}</td>
+    <td class="number wide-only">${isCounted ? number(bucket.objects) : "–"}</td>
+    <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td></tr>`;
 }
 
 function Limit({ bucket }) {

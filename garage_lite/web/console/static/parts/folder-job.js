@@ -8,13 +8,15 @@ import {
   inDialogs,
   isActive,
   isClean,
+  runBriefly,
   startJob,
+  startOf,
 } from "../folder-jobs.js";
 import { bytes, sanitizeName, t } from "../texts.js";
 import { html, useEffect, useRef } from "../view.js";
 import { Job, POLL_SECONDS } from "./job.js";
 import { Notice } from "./status.js";
-import { reloadAfter, toast, withToast } from "./toasts.js";
+import { reloadAfter, toast, toastWithUndo, withToast } from "./toasts.js";
 
 /** Return one sentence on what the job has done. */
 export function doneText(job) {
@@ -23,6 +25,46 @@ export function doneText(job) {
     size: bytes(job.bytes),
   });
   return job.wasInterrupted && job.files < job.totalFiles ? t("folders.or_more", { text }) : text;
+}
+
+const lastName = (key) => sanitizeName(key.split("/").findLast(Boolean) ?? "");
+
+/** Like `doneText`, but say what went where. `fields` are those with which the job was started. */
+function shortText(job, { keys, toBin, name: newName, to: folder, bucket }) {
+  const what = keys?.length === 1 ? "one" : "many";
+  const values = { n: job.files, name: lastName(job.name) };
+  if (toBin) return t(`folders.binned_${what}`, values);
+  if (job.kind !== "move" || folder === undefined) return doneText(job);
+  const isInPlace = bucket === job.bucketId && job.name.replace(/[^/]*\/?$/, "") === folder;
+  if (newName && isInPlace) return t("browser.renamed", { name: lastName(job.to) });
+  if (folder) return t(`folders.moved_${what}_to`, { ...values, folder: lastName(folder) });
+  return t(`folders.moved_${what}`, values);
+}
+
+/** Show the outcome of a job that has ended cleanly, with Undo if it can be taken back. */
+export function toastDone(job) {
+  const { fields, undo, undoes } = startOf(job);
+  if (undoes) return toastUndone(job, undoes);
+  const text = fields ? shortText(job, fields) : doneText(job);
+  if (!undo) return toast(text);
+  return toastWithUndo(text, () => runJob(undo.bucketId, { ...undo.fields, undoes: job }));
+}
+
+/** A restore leaves out a file whose name has been used again. */
+function toastUndone(job, original) {
+  const isRestore = job.kind === "restore";
+  const missing = isRestore && !job.wasInterrupted ? original.files - job.files : 0;
+  if (missing > 0) toast(t("bin.no_longer", { n: missing }), "bad");
+  if (job.files > 0 || missing <= 0)
+    toast(t(isRestore ? "folders.put_back" : "folders.moved_back"));
+}
+
+/** Run a job without a dialog, and show its outcome. Throws if the node refuses. */
+export async function runJob(bucket, fields) {
+  const job = await runBriefly(bucket, fields);
+  if (!job) return;
+  for (const id of [job.bucketId, job.toBucketId]) announceChange(id, 0);
+  toastDone(job);
 }
 
 /** Return the names of accounts, keys and links as one list. Some may only be counted. */
@@ -119,8 +161,8 @@ export function JobList() {
     );
     const clean = ended.filter((job) => job.isOwn && isClean(job));
     active.current = new Set(found.filter(isActive).map(({ id }) => id));
-    ended.flatMap((job) => [job.bucketId, job.toBucketId]).forEach(announceChange);
-    clean.forEach((job) => toast(doneText(job)));
+    ended.flatMap((job) => [job.bucketId, job.toBucketId]).forEach((id) => announceChange(id));
+    clean.forEach(toastDone);
     await Promise.all(clean.map(dismissJob));
     return found.filter((job) => isActive(job) || (job.isOwn && !isClean(job)));
   };

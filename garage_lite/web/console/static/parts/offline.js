@@ -24,5 +24,5 @@ export function OfflineBanner({ obstacle, since }) {
     obstacle === "offline_off" &&
     html`<a class="button small" href=${to("settings", "network")}>${t("shell.settings")}</a>`;
   const text = obstacle ? t(`error.${obstacle}`) : t("offline.banner", { time: dateTime(since) });
-  return html`<div class="page banner"><${Notice} kind="warn" action=${action}>${text}<//></div>`;
+  return html`<div class="banner"><${Notice} kind="warn" action=${action}>${text}<//></div>`;
 }

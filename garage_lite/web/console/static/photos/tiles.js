@@ -8,7 +8,6 @@ import { element, withUrl } from "./dom.js";
 import { findPreview } from "./exif.js";
 
 const REQUESTS = 4;
-const MARGIN = "100px";
 /** Previews can have 64 KiB each. Beyond this total, further ones wait until the page scrolls. */
 const PREVIEW_BYTES = 1_000_000;
 
@@ -26,8 +25,11 @@ export class Tiles {
   #observer;
   #settled;
 
-  /** `settled()` is called whenever nothing is left to load for the tiles in view. */
-  constructor(settled) {
+  /**
+   * `settled()` is called whenever nothing is left to load for the tiles in view. Those within
+   * `margin` of the window count as in view.
+   */
+  constructor(settled, margin = "100px") {
     this.#settled = settled;
     const moved = (changes) => {
       for (const { target, isIntersecting } of changes) {
@@ -36,7 +38,7 @@ export class Tiles {
       }
       this.#startNext();
     };
-    this.#observer = new IntersectionObserver(moved, { rootMargin: MARGIN });
+    this.#observer = new IntersectionObserver(moved, { rootMargin: margin });
     addEventListener("scroll", () => this.#scrolled(), { signal: this.#stop.signal });
   }
 

@@ -10,7 +10,7 @@ const ICONS = {
   download: "M12 4v12M7 11l5 5 5-5M4 20h16",
   full_screen: "M4 9V4h5M15 4h5v5M20 15v5h-5M9 20H4v-5",
   share: "M9.5 14.5l5-5M11 6.5l1.5-1.5a4 4 0 0 1 6 6L17 12.5M13 17.5L11.5 19a4 4 0 0 1-6-6L7 11.5",
-  actions: "M5 11.5v1M12 11.5v1M19 11.5v1",
+  actions: "M11.5 5h1M11.5 12h1M11.5 19h1",
 };
 
 function addControls(viewer, texts, actions) {
@@ -30,7 +30,7 @@ function addControls(viewer, texts, actions) {
     onInit: follow((link, photo) => Object.assign(link, { href: photo.download, download: "" })),
   });
   for (const [name, act] of Object.entries(actions))
-    button(name, 13, { onClick: () => act(current()) });
+    button(name, 13, { onClick: (event) => act(current(), event) });
   if (document.fullscreenEnabled)
     button("full_screen", 11, {
       onClick: () =>
@@ -51,7 +51,8 @@ function addControls(viewer, texts, actions) {
  * Open the viewer at `photos[index]`, and return {update, close}.
  *
  * `hasMore` says that further photos exist. `more()` requests them, and the caller passes them to
- * `update(photos, hasMore)`. `actions` maps the names of further buttons to functions of a photo.
+ * `update(photos, hasMore)`. `actions` maps the names of further buttons to functions of a photo
+ * and the click.
  * `closed(photo)` is called with the last photo if the user closes the viewer.
  */
 export function openViewer({ photos, index, hasMore, more, texts, actions = {}, closed }) {

@@ -2,9 +2,8 @@
 import { useQuery } from "../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../folder-jobs.js";
 import { Dialog, Form, Password } from "../../parts/dialog.js";
-import { doneText, FolderJob, Problems } from "../../parts/folder-job.js";
+import { FolderJob, Problems, toastDone } from "../../parts/folder-job.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
-import { toast } from "../../parts/toasts.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
 import { Named } from "./browser/move-preview.js";
@@ -14,12 +13,13 @@ const CONSEQUENCES = { Enabled: "deleting.versioned", Suspended: "deleting.suspe
 
 /** See browser/dialogs.js for `everything`, which stands in for the keys in `names`. */
 export function DeleteDialog({ bucket, names, everything, close, changed }) {
-  const fields = { kind: "delete", keys: names, everything };
+  const toBin = bucket.versioning === "Enabled";
+  const fields = { kind: "delete", keys: names, everything, toBin, withUndo: true };
   const preview = useQuery(() => previewJob(bucket.id, fields), []);
   const { job, start } = useFolderJob((ended) => {
     changed();
     if (!isClean(ended)) return;
-    toast(doneText(ended));
+    toastDone(ended);
     close();
   });
   const submit = ({ password }) => start(bucket.id, { ...fields, password });
@@ -43,7 +43,7 @@ export function DeleteDialog({ bucket, names, everything, close, changed }) {
       ${names.length > NAMES_SHOWN && html`<p class="soft">${t("uploads.more", { n: names.length - NAMES_SHOWN })}</p>`}
       ${preview.data && html`<${Found} ...${preview.data} hasFolders=${Boolean(folders || everything)} />`}
       <${ErrorNotice} error=${preview.error} />
-      ${bucket.versioning !== "Enabled" && html`<${Password} />`}
+      ${!toBin && html`<${Password} />`}
     <//><//>`;
 }
 

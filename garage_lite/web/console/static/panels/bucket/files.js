@@ -1,125 +1,127 @@
-// The file browser of a bucket. Its parts are in browser/.
+// The file browser of a bucket. Its parts are in browser/, and most of them get one object, `files`:
+//
+//   bucket, at          the bucket and the open folder
+//   entries             what is loaded of the folder, or of the search
+//   typed, setTyped     the text in the search field, and `search`, which is that text trimmed
+//   order, setOrder     {sort, descending}
+//   view, setView       "list" or "grid"
+//   selection           see browser/selection.js
+//   shares              see browser/sharing-marks.js
+//   open, archive       see browser/actions.js
+//   addMenu             the menu of the Add button, if the user may add to the folder
+//   isCovered           whether a dialog or the viewer is open
 import { useJobEnd } from "../../folder-jobs.js";
-import { Icon } from "../../parts/icon.js";
 import { lazy, withTexts } from "../../parts/lazy.js";
-import { More } from "../../parts/list.js";
-import { withToast } from "../../parts/toasts.js";
-import { mediaKind } from "../../photos/kinds.js";
-import { t } from "../../texts.js";
-import { isReadOnly, mayWrite, mayWriteBelow } from "../../user.js";
+import { mayWrite } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
-import { adderTo, DropZone } from "./browser/adding.js";
-import { useBackToClose } from "./browser/back.js";
-import { downloadArchive } from "./browser/content.js";
+import { useActions, useArchive } from "./browser/actions.js";
+import { adderTo, DropZone, useAddMenu } from "./browser/adding.js";
+import { commandsFor, entryMenu, selectedSubject, subjectOf } from "./browser/commands.js";
+import { useDragging } from "./browser/dragging.js";
 import { useExistingFolder } from "./browser/folder-names.js";
 import { useFoldersBySize } from "./browser/folder-size.js";
 import { useFolder } from "./browser/folder.js";
-import { isGiven, isLost, ListingError } from "./browser/given.js";
+import { isLost, ListingError } from "./browser/given.js";
+import { Grid } from "./browser/grid.js";
+import { FolderHeader, SelectedFilesHeader } from "./browser/header.js";
+import { useListKeys } from "./browser/keyboard.js";
 import { List } from "./browser/list.js";
-import { SelectionBar, useSelection } from "./browser/selection.js";
-import { Empty, Status } from "./browser/status.js";
-import { Toolbar, useView, useViewOptions } from "./browser/toolbar.js";
+import { usePointer } from "./browser/pointer.js";
+import { useSelection } from "./browser/selection.js";
+import { useShares } from "./browser/sharing-marks.js";
+import { Empty, ListEnd, Status } from "./browser/status.js";
+import { useOrder, useView } from "./browser/view-options.js";
+import { Size } from "./size.js";
+import { StateTags } from "./state.js";
 
 const Dialogs = lazy(() => withTexts(import("./browser/dialogs.js")), "Dialogs");
-const Grid = lazy(() => import("./browser/grid.js"), "Grid");
 
-/** Whether the dialog `name` returns to the photo viewer, if it is opened from `dialog`. */
-const leadsToViewer = (dialog, name) =>
-  name !== "preview" &&
-  (dialog.isFromViewer || (dialog.name === "preview" && Boolean(mediaKind(dialog.entry))));
-
-const afterClosing = ({ isFromViewer, entry }) =>
-  isFromViewer ? { name: "preview", entry, isResumed: true } : {};
-
-export function Tab({ bucket, query, reload }) {
+/** Return the open folder's listing with its search, order, view and selection. */
+function useListing(bucket, query) {
   const at = query.get("at") ?? "";
-  const options = useViewOptions(query.get("search") ?? "");
-  const { order, setOrder } = options;
-  const search = options.typed.trim();
+  const [typed, setTyped] = useState(query.get("search") ?? "");
+  useLayoutEffect(() => setTyped(query.get("search") ?? ""), [at]);
+  const search = typed.trim();
+  const [order, setOrder] = useOrder();
   const listed = useFolder(bucket.id, at, { search, ...order });
   const folder = useFoldersBySize(bucket.id, listed, order);
-  const [view, setView] = useView(folder.entries, at);
-  const selection = useSelection(folder, { folder: at, search }, Boolean(search));
-  const add = adderTo(bucket, at);
-  const [dialog, setDialog] = useState({});
-  const [packing, setPacking] = useState(false);
-  useBackToClose(dialog.name, () => setDialog({}));
-  useLayoutEffect(() => {
-    options.setTyped(query.get("search") ?? "");
-    setDialog({});
-  }, [at]);
-  const renew = () => {
-    folder.reload();
-    reload();
-  };
-  useJobEnd(bucket.id, renew);
-  const archive = async (top, chosen) => {
-    // Above a member's folders, the archive has what those contain.
-    chosen ??= isGiven(bucket, top) ? undefined : { everything: { folder: top } };
-    setPacking(true);
-    await withToast(() => downloadArchive(bucket.id, top, chosen));
-    setPacking(false);
-  };
-  const open = (name, entry) => {
-    const subject = entry ? { keys: [entry.key] } : selection.value();
-    setDialog((now) => ({ name, entry, ...subject, isFromViewer: leadsToViewer(now, name) }));
-  };
-  const close = () => setDialog((now) => (now.name === dialog.name ? afterClosing(now) : now));
-  const changed = (isSelectionUsed = true) => {
-    if (isSelectionUsed) selection.clear();
-    renew();
-  };
   const { entries } = folder;
-  const shared = { bucket, at, entries, selection, open };
-  const View = view === "grid" ? Grid : List;
-  const isCovered = Boolean(dialog.name);
+  const [view, setView] = useView(entries, at);
+  const selection = useSelection(folder, { folder: at, search }, Boolean(search));
   const isEmpty = entries?.length === 0 && !folder.reading;
-  useExistingFolder(
-    bucket.id,
-    at,
-    !search && (isEmpty || [400, 403].includes(folder.error?.status)),
-  );
-  const downloadAll = entries?.length > 0 && !search && (() => archive(at));
-  const error = html`<${ListingError} ...${{ bucket, at }} list=${folder} reloadBucket=${reload} />`;
-  if (isLost(bucket, at, folder.error)) return error;
-  return html`
-    <${DropZone} drop=${mayWrite(bucket, at) && add}>
-      <${Toolbar} ...${{ bucket, at, add, open, packing }} download=${downloadAll}
-        options=${{ ...options, view, setView }} />
-      <${SelectionActions} ...${shared} packing=${packing} download=${() => archive(at, selection.value())} />
-      ${error}
-      <${Status} folder=${folder} search=${search} packing=${packing} />
-      ${entries?.length > 0 && html`<${View} key=${at} ...${{ ...shared, order, setOrder, folder, isCovered }} />`}
-      ${isEmpty && html`<${Empty} bucket=${bucket} at=${at} search=${search} />`}
-      ${isEmpty && !search && folder.hasHidden && html`<p class="hint">${t("browser.system_files")}</p>`}
-      <${More} list=${folder} />
-    <//>
-    ${
-      isCovered &&
-      html`<${Dialogs} key=${dialog.name}
-      ...${{ ...dialog, bucket, at, folder, open, archive, changed, close }} />`
-    }`;
+  const isMissing = isEmpty || [400, 403].includes(folder.error?.status);
+  useExistingFolder(bucket.id, at, !search && isMissing);
+  const options = { typed, setTyped, search, order, setOrder, view, setView };
+  return { bucket, at, folder, entries, isEmpty, selection, ...options };
 }
 
-function SelectionActions({ bucket, at, selection, open, packing, download }) {
-  // A member's search from above the member's folders finds files that the member may change.
-  const { keys, everything } = selection.value();
-  const isWritable = everything
-    ? mayWriteBelow(bucket, at)
-    : keys.every((key) => mayWrite(bucket, key));
-  const isReadable = keys.every((key) => isGiven(bucket, key));
-  const mayCopy = isReadable && !isReadOnly();
-  const button = (
-    icon,
-    text,
-    isEnabled,
-    act,
-    style = "",
-  ) => html`<button class="button small ${style}"
-    disabled=${!isEnabled} onClick=${act}><${Icon} name=${icon} />${t(text)}</button>`;
-  return html`<${SelectionBar} selection=${selection}>
-    ${button("down", "download", isReadable && !packing, download)}
-    ${button("move", "browser.move", isWritable, () => open("move"))}
-    ${button("copy", "browser.copy", mayCopy, () => open("copy"))}
-    ${button("trash", "delete", isWritable, () => open("delete"), "danger")}<//>`;
+/** F2 and Delete act on the selection, or else on the focused entry. */
+function runCommand(files, name, focusedKey) {
+  const { selection, entries } = files;
+  const focused = entries?.find(({ key }) => key === focusedKey);
+  const subject =
+    selection.count > 0 ? selectedSubject(selection, entries) : focused && subjectOf(focused);
+  const command = subject && commandsFor(files, subject)[name];
+  if (command) command.run();
 }
+
+export function Tab({ bucket, query, reload }) {
+  const listing = useListing(bucket, query);
+  const { at, folder, entries, search, selection } = listing;
+  const { shares, reload: reloadShares } = useShares(bucket);
+  const renewShares = () => {
+    reload();
+    reloadShares();
+  };
+  const renew = () => {
+    folder.reload();
+    renewShares();
+  };
+  useJobEnd(bucket.id, renew);
+  /** The selection ends if the subject that has changed is part of it. */
+  const changed = (subject) => {
+    if (subject?.everything || subject?.keys?.some(selection.has)) selection.clear();
+    renew();
+  };
+  const { dialog, open, close } = useActions(bucket, at, changed);
+  const { archive, isPacking } = useArchive(bucket);
+  const add = mayWrite(bucket, at) && adderTo(bucket, at);
+  const { menu, inputs } = useAddMenu(add, () => open("folder"));
+  const isCovered = Boolean(dialog.name);
+  const files = { ...listing, shares, open, archive, addMenu: add && menu, isCovered };
+  const pointer = usePointer(files);
+  const isDragging = useDragging(files);
+  useListKeys({ ...listing, scope: at, runCommand: (...how) => runCommand(files, ...how) });
+
+  const error = html`<${ListingError} ...${{ bucket, at }} list=${folder} reloadBucket=${reload} />`;
+  if (isLost(bucket, at, folder.error)) return error;
+  // The path is a target for dragged entries, so it returns while they are dragged.
+  const showsSelection = selection.count > 0 && !isDragging;
+  const inDialog = {
+    ...{ bucket, at, folder },
+    open: (name, entry) => open(name, subjectOf(entry)),
+    menuOf: (entry) => entryMenu(files, entry),
+    changed: (isSubjectUsed = true) => changed(isSubjectUsed && dialog),
+    close: () => {
+      if (dialog.name === "share") renewShares();
+      close();
+    },
+  };
+  return html`
+    <${DropZone} drop=${add}>
+      <${FolderHeader} files=${files} isHidden=${showsSelection} />
+      ${showsSelection && html`<${SelectedFilesHeader} files=${files} />`}
+      ${add && inputs}${error}
+      <div class="entries ${selection.count > 0 ? "selecting" : ""}" ...${pointer}>
+        ${entries?.length > 0 && html`<${files.view === "grid" ? Grid : List} key=${at} files=${files} />`}
+        ${listing.isEmpty && html`<${Empty} files=${files} hasHidden=${folder.hasHidden} />`}
+        <${ListEnd} folder=${folder} />
+        ${!at && !search && entries && html`<${Summary} bucket=${bucket} />`}</div>
+      <${Status} folder=${folder} search=${search} packing=${isPacking} />
+    <//>
+    ${isCovered && html`<${Dialogs} key="${dialog.name} ${dialog.resumption}" ...${dialog} ...${inDialog} />`}`;
+}
+
+const Summary = ({ bucket }) => html`<div class="row middle bucket-summary">
+  ${bucket.bytes + bucket.objects > 0 && html`<${Size} bucket=${bucket} />`}
+  <${StateTags} bucket=${bucket} shown="features" /></div>`;

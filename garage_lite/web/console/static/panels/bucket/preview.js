@@ -1,18 +1,17 @@
-// The dialog for a file that is no photo or video: preview, download, share and delete. Content never
-// runs in the console: audio uses a media element, a PDF goes to the browser's own viewer, and
-// everything else is shown as text.
+// The dialog for a file that is no photo, video or PDF: preview, download, share and delete. Content
+// never runs in the console: audio uses a media element, and everything else is shown as text.
 import { fetchOk, useQuery } from "../../api.js";
 import { useEvent } from "../../events.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
-import { mediaKind } from "../../photos/kinds.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
-import { isReadOnly } from "../../user.js";
+import { isReadOnly, mayWrite } from "../../user.js";
 import { html, useEffect, useState } from "../../view.js";
 import { contentOf } from "./browser/content.js";
 import { decodeText } from "./browser/decode.js";
-import { baseName, isFolder } from "./browser/folder.js";
+import { opensAs } from "./browser/file-types.js";
+import { baseName } from "./browser/folder.js";
 
 const TEXT_BYTES = 64 * 1024;
 const AUDIO = /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i;
@@ -22,7 +21,7 @@ const USES_ARROWS = "audio, input";
 /** `folder` is a result of `useFolder`. `open(name, entry)` replaces the dialog. */
 export function Preview({ bucket, object, folder, open, close }) {
   const name = baseName(object.key);
-  const files = (folder.entries ?? []).filter((entry) => !isFolder(entry.key) && !mediaKind(entry));
+  const files = (folder.entries ?? []).filter((entry) => opensAs(entry) === "preview");
   const index = files.findIndex(({ key }) => key === object.key);
   const [previous, next] = index < 0 ? [] : [files[index - 1], files[index + 1]];
   const show = (entry) => entry && open("preview", entry);
@@ -52,7 +51,7 @@ export function Preview({ bucket, object, folder, open, close }) {
         <dt>${t("files.modified")}</dt><dd>${dateTime(object.modified)}</dd>
         <dt class="wide-only">${t("preview.key")}</dt><dd class="mono wide-only">${sanitizeName(object.key)}</dd></dl>
       <div class="actions">
-        ${!isReadOnly() && action("delete", "trash", "delete", "danger quiet")}
+        ${mayWrite(bucket, object.key) && action("delete", "trash", "delete", "danger quiet")}
         ${bucket.versioning && action("history", "history", "versions.history")}
         ${!isReadOnly() && action("share", "share", "share")}
         <a class="button primary" href=${contentOf(bucket.id, object.key)} download=${name}>
@@ -64,10 +63,6 @@ export function Preview({ bucket, object, folder, open, close }) {
 function Content({ bucket, object }) {
   const [broken, setBroken] = useState(false);
   if (!object.size) return html`<p class="look soft">${t("preview.nothing")}</p>`;
-  // Phones show a PDF in a frame only in part, or not at all.
-  if (/\.pdf$/i.test(object.key))
-    return html`<p class="look"><a class="button" href=${contentOf(bucket, object.key, "pdf")}
-      target="_blank">${t("browser.open_pdf")}</a></p>`;
   if (!AUDIO.test(object.key)) return html`<${Text} bucket=${bucket} object=${object} />`;
   if (broken) return html`<p class="look soft">${t("browser.broken")}</p>`;
   const source = contentOf(bucket, object.key, "media");

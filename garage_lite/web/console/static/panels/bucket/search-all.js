@@ -8,8 +8,8 @@ import { ErrorNotice, Spinner } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { bytes, t } from "../../texts.js";
 import { html, useEffect, useState } from "../../view.js";
-import { baseName, isFolder, parentOf, TYPING_MS, useFolder } from "./browser/folder.js";
-import { iconOf, labelOf } from "./browser/list.js";
+import { TypeIcon } from "./browser/file-types.js";
+import { baseName, isFolder, labelOf, parentOf, TYPING_MS, useFolder } from "./browser/folder.js";
 import { Status } from "./browser/status.js";
 import { titleOf } from "./name.js";
 
@@ -53,7 +53,8 @@ export function Results({ buckets, search }) {
     ${
       data &&
       !candidates.length &&
-      html`<div class="card empty"><${Icon} name="search" /><h2>${t("browser.no_matches")}</h2></div>`
+      html`<div class="empty"><${Icon} name="search" /><h2>${t("browser.no_matches")}</h2>
+        <p>${t("finder.hint")}</p></div>`
     }`;
 }
 
@@ -77,7 +78,7 @@ function Matches({ bucket, search, entries, total, children }) {
     isFolder(key) ? { at: key } : { at: parentOf(key), search: baseName(key) };
   const row = ({ key, size }) => html`<li key=${key}>
     <a class="row-link file" href=${to("buckets", bucket.id, "files", place(key))}>
-      <${Icon} name=${iconOf({ key, size })} /><span>${labelOf(key, "")}</span></a>
+      <${TypeIcon} entry=${{ key, size }} /><span>${labelOf(key, "")}</span></a>
     ${!isFolder(key) && html`<span class="soft small-text">${bytes(size)}</span>`}</li>`;
   const all = html`<a href=${to("buckets", bucket.id, "files", { search })}>
     ${t("finder.all", { n: total })}</a>`;

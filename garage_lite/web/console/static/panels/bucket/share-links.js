@@ -4,14 +4,26 @@ import { copy } from "../../parts/copy.js";
 import { FormDialog } from "../../parts/dialog.js";
 import { PagedList } from "../../parts/list.js";
 import { Card, QueryResult, Tag } from "../../parts/status.js";
+import { Title } from "../../parts/title.js";
 import { toast, withToast } from "../../parts/toasts.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { TypeIcon } from "./browser/file-types.js";
 
 const targetOf = (link) => (link.file ? sanitizeName(link.file) : t("links.whole_bucket"));
-const textOf = (link) => [targetOf(link), link.bucket, link.account ?? "", link.url.slice(-6)].join(" ");
+const textOf = (link) =>
+  [targetOf(link), link.bucket, link.account ?? "", link.url.slice(-6)].join(" ");
 
-export function ShareLinks({ bucket, reload }) {
+/** The page with all of the user's links. */
+export const LinksPage = () => html`<div class="links-page">
+  <header class="page-head"><div class="head-title"><${Title}>${t("links.title")}<//></div></header>
+  <div class="stack"><p class="hint">${t("links.hint")}</p><${Links} /></div></div>`;
+
+/** The card with the links of one bucket. */
+export const ShareLinks = (props) =>
+  html`<${Card} title=${t("links.title")} hint=${t("links.hint")}><${Links} ...${props} /><//>`;
+
+function Links({ bucket, reload }) {
   const result = useQuery(
     () => request("/api/links", { query: { bucket: bucket?.id } }),
     [bucket?.id, bucket?.shareLinks?.count],
@@ -22,22 +34,40 @@ export function ShareLinks({ bucket, reload }) {
     toast(t("links.revoked"));
     await reload?.();
   };
-  return html`<${Card} title=${t("links.title")} hint=${t("links.hint")}>
-    <${QueryResult} result=${result}>${(links) =>
-      links.length === 0
-        ? html`<p class="soft">${t("links.none")}</p>`
-        : html`<${PagedList} items=${links} textOf=${textOf}>${(shown) => html`<ul class="names share-links">${shown.map(
-            (link) => html`<li key=${link.id}>
-        <span><strong>${targetOf(link)}</strong> ${link.kind !== "file" && html`<${Tag}>${t(`links.kind_${link.kind}`)}<//> `}
-          ${link.suspended && html`<${Tag} kind="bad">${t("people.suspended")}<//> `}${link.hasPassword && html`<${Tag}>${t("links.password")}<//> `}${link.hasFile === false && html`<${Tag} kind="warn">${t("links.no_file")}<//>`}<br />
-          ${link.kind === "upload" && html`<span class="small-text">${t("links.received", { size: bytes(link.receivedBytes), limit: bytes(link.limitBytes) })}</span><br />`}
-          <span class="soft small-text">${link.account && `${link.account} · `}${!bucket && `${link.bucket} · `}${t("links.expires", { when: dateTime(link.until) })} · …${link.url.slice(-6)} ${t(`key.reach_${link.reach}`)}</span></span>
-        <span class="row"><button class="button small" onClick=${() => withToast(() => copy(link.url))}>${t("links.copy")}</button>
-          <button class="button small" onClick=${() => setRevoking(link)}>${t("links.revoke")}</button></span></li>`,
-          )}</ul>`}<//>`}<//>
+  const row = (link) =>
+    html`<${Row} key=${link.id} link=${link} namesBucket=${!bucket} revoke=${() => setRevoking(link)} />`;
+  const page = (shown) => html`<ul class="names share-links">${shown.map(row)}</ul>`;
+  const list = (links) =>
+    links.length
+      ? html`<${PagedList} items=${links} textOf=${textOf}>${page}<//>`
+      : html`<p class="soft">${t("links.none")}</p>`;
+  return html`<${QueryResult} result=${result}>${list}<//>
     ${
       revoking &&
-      html`<${FormDialog} title=${t("links.revoke_title")} action=${t("links.revoke")} danger close=${() => setRevoking(null)} submit=${revoke}>
-      <p class="share-name">${t("links.revoke_hint", { name: targetOf(revoking) })}</p><//>`
-    }<//>`;
+      html`<${FormDialog} title=${t("links.revoke_title")} action=${t("links.revoke")} danger
+        close=${() => setRevoking(null)} submit=${revoke}>
+        <p class="share-name">${t("links.revoke_hint", { name: targetOf(revoking) })}</p><//>`
+    }`;
+}
+
+function Row({ link, namesBucket, revoke }) {
+  const tag = (isShown, text, kind) => isShown && html` <${Tag} kind=${kind}>${t(text)}<//>`;
+  const details = [
+    link.account,
+    namesBucket && link.bucket,
+    t("links.expires", { when: dateTime(link.until) }),
+    `…${link.url.slice(-6)} ${t(`key.reach_${link.reach}`)}`,
+  ];
+  const received = () =>
+    t("links.received", { size: bytes(link.receivedBytes), limit: bytes(link.limitBytes) });
+  return html`<li>
+    <div class="place-name"><${TypeIcon} entry=${{ key: link.file || "/", size: 1 }} /><div>
+      <strong>${targetOf(link)}</strong>
+      ${tag(link.kind !== "file", `links.kind_${link.kind}`)}${tag(link.suspended, "people.suspended", "bad")}
+      ${tag(link.hasPassword, "links.password")}${tag(link.hasFile === false, "links.no_file", "warn")}
+      ${link.kind === "upload" && html`<p class="small-text">${received()}</p>`}
+      <p class="soft small-text">${details.filter(Boolean).join(" · ")}</p></div></div>
+    <div class="row">
+      <button class="button small" onClick=${() => withToast(() => copy(link.url))}>${t("links.copy")}</button>
+      <button class="button small" onClick=${revoke}>${t("links.revoke")}</button></div></li>`;
 }

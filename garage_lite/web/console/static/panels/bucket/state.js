@@ -4,34 +4,48 @@ import { to } from "../../router.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
 
-/** Return "private", "public", or the only kind of route by which the bucket is partly open. */
-function exposureOf({ publicRoutes: routes = [] }) {
+/** Return "private", "public", or the only kind of route by which a bucket is partly open. */
+function exposureOf(routes) {
   if (routes.some((route) => ["policy", "acl", "website"].includes(route))) return "public";
   return routes.includes("objectAcls") ? "objectAcls" : (routes[0] ?? "private");
 }
 
-/** `isBrief` leaves out what is usual for a household's files: private, with a bin. */
-export function StateTags({ bucket, isBrief }) {
-  const exposure = exposureOf(bucket);
-  const others = [
-    bucket.publicRoutes?.includes("website") && t("buckets.website"),
-    bucket.vault && t("exposure.tag_vault"),
-    bucket.versioning &&
-      !(isBrief && bucket.versioning === "Enabled") &&
-      t(`exposure.tag_${bucket.versioning.toLowerCase()}`),
-    bucket.objectLock && t("exposure.tag_lock"),
-    bucket.encryption && t("exposure.tag_encryption"),
-  ];
-  return html`<span class="state-tags">
-    ${
-      bucket.publicAccess?.write?.length > 0 && bucket.publicRoutes?.includes("policy")
-        ? html`<${Tag} kind="bad">${t("exposure.tag_writable")}<//>`
-        : !(isBrief && exposure === "private") &&
-          html`<${Tag} kind=${exposure === "private" ? "" : "warn"}>${t(`exposure.tag_${exposure}`)}<//>`
-    }
-    ${!bucket.versioning && html`<${Tag} kind="warn">${t("exposure.tag_no_bin")}<//>`}
-    ${bucket.websiteConflicts && html`<${Tag} kind="bad">${t("website.conflict_tag")}<//>`}
-    ${others.filter(Boolean).map((text) => html`<${Tag} key=${text} kind="good">${text}<//>`)}</span>`;
+/** Return the tags as {text, kind}. One that `isUsual` describes most of a household's buckets. */
+function tagsOf(bucket, routes) {
+  const exposure = exposureOf(routes);
+  const isPrivate = exposure === "private";
+  const isWritable = bucket.publicAccess?.write?.length > 0 && routes.includes("policy");
+  const tag = (text, kind, isUsual = false) => ({ text: t(text), kind, isUsual });
+  const { versioning } = bucket;
+  return [
+    isWritable
+      ? tag("exposure.tag_writable", "bad")
+      : tag(`exposure.tag_${exposure}`, isPrivate ? "" : "warn", isPrivate),
+    !versioning && tag("exposure.tag_no_bin", "warn"),
+    bucket.websiteConflicts && tag("website.conflict_tag", "bad"),
+    routes.includes("website") && tag("buckets.website", "good"),
+    bucket.vault && tag("exposure.tag_vault", "good"),
+    versioning && tag(`exposure.tag_${versioning.toLowerCase()}`, "good", versioning === "Enabled"),
+    bucket.objectLock && tag("exposure.tag_lock", "good"),
+    bucket.encryption && tag("exposure.tag_encryption", "good"),
+  ].filter(Boolean);
+}
+
+const SHOWN = {
+  all: () => true,
+  unusual: ({ isUsual }) => !isUsual,
+  warnings: ({ kind }) => kind === "warn" || kind === "bad",
+  features: ({ kind, isUsual }) => kind === "good" && !isUsual,
+};
+
+/** `shown` is a key of SHOWN. Only "all" counts share links, because the files have marks for those. */
+export function StateTags({ bucket, shown }) {
+  const routes = (bucket.publicRoutes ?? []).filter(
+    (route) => shown === "all" || route !== "shareLinks",
+  );
+  const tag = ({ text, kind }) => html`<${Tag} key=${text} kind=${kind}>${text}<//>`;
+  const tags = tagsOf(bucket, routes).filter(SHOWN[shown]);
+  return tags.length > 0 && html`<span class="state-tags">${tags.map(tag)}</span>`;
 }
 
 /** The quota of the account that the bucket counts against, if there is one. */

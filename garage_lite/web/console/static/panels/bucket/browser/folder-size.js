@@ -74,10 +74,9 @@ export function FolderSize({ bucket, entry }) {
       controller?.abort();
     };
   }, [entry]);
-  const line = (text) => (isExact ? text : `≈ ${text}`);
-  const isKnown = files !== undefined;
-  return html`<div ref=${element} class="folder-size" title=${error ? errorText(error) : besidesFiles(known)}>
-    <span>${isKnown ? line(bytes(size)) : error ? "?" : "…"}</span>
-    <span class="soft">${isKnown ? line(t("browser.file_count", { n: files })) : "\u00a0"}</span>
-    ${oldBytes > 0 && html`<span class="soft">${t("browser.plus_kept", { size: bytes(oldBytes) })}</span>`}</div>`;
+  const counted = () => `${t("browser.file_count", { n: files })} · ${bytes(size)}`;
+  const unknown = error ? "?" : "…";
+  return html`<span ref=${element} class="folder-size" title=${error ? errorText(error) : besidesFiles(known)}>
+    <span>${files === undefined ? unknown : isExact ? counted() : `≈ ${counted()}`}</span>
+    ${oldBytes > 0 && html` <small>${t("browser.plus_kept", { size: bytes(oldBytes) })}</small>`}</span>`;
 }

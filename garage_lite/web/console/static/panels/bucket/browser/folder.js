@@ -1,6 +1,7 @@
 // Loads a folder in the wanted order. The node returns the first entries of one stretch at a time,
 // which are merged here by their rank. With its file index, one stretch is usually the whole folder.
 import { request } from "../../../api.js";
+import { sanitizeName } from "../../../texts.js";
 import { useEffect, useRef, useState } from "../../../view.js";
 
 const PAGE = 200;
@@ -12,6 +13,9 @@ export const isFolder = (key) => key.endsWith("/");
 export const baseName = (key) => key.match(/[^/]*\/?$/)[0];
 
 export const parentOf = (key) => key.slice(0, key.length - baseName(key).length);
+
+/** Return the name to show in the folder `at`. A search result also has the path of its subfolder. */
+export const labelOf = (key, at) => sanitizeName(key.slice(at.length).replace(/\/$/, "")) || "/";
 
 const byRank = (a, b) => (a.rank < b.rank ? -1 : a.rank > b.rank ? 1 : 0);
 

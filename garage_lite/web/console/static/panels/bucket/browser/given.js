@@ -16,6 +16,6 @@ export function ListingError({ bucket, at, list: { error, reload }, reloadBucket
   const isRefused = error?.status === 403;
   useEffect(() => void (isRefused && reloadBucket()), [isRefused, at]);
   if (!isLost(bucket, at, error)) return html`<${ErrorNotice} error=${error} reload=${reload} />`;
-  const back = html`<a class="button small" href=${to("buckets")}>${t("shell.buckets")}</a>`;
+  const back = html`<a class="button small" href=${to("buckets")}>${t("files.all")}</a>`;
   return html`<${Notice} kind="warn" action=${back}>${t("browser.not_given")}<//>`;
 }

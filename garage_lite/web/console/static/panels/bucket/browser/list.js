@@ -1,59 +1,51 @@
-// The list view, and the parts of an entry that the grid view shares.
-import { Icon } from "../../../parts/icon.js";
-import { mediaKind } from "../../../photos/kinds.js";
-import { to } from "../../../router.js";
-import { bytes, dateTime, sanitizeName, t } from "../../../texts.js";
+// The list view.
+import { bytes, dateTime, t } from "../../../texts.js";
 import { html } from "../../../view.js";
+import { shortDate } from "./dates.js";
+import { ActionsButton, entryAttributes, EntryLink, SelectBox } from "./entry.js";
 import { FolderSize } from "./folder-size.js";
 import { isFolder } from "./folder.js";
-import { AllBox, EntryBox } from "./selection.js";
+import { Picture, usePictures } from "./pictures.js";
+import { AllBox } from "./selection.js";
+import { SharingMark } from "./sharing-marks.js";
 
-const MEDIA_ICONS = { image: "image", video: "play" };
-export const iconOf = (entry) =>
-  isFolder(entry.key) ? "folder" : (MEDIA_ICONS[mediaKind(entry)] ?? "file");
+/** A row's thumbnail is too small to be worth the download of an original. */
+const PICTURES = { allowedBytes: 0, margin: "0px" };
 
-/** Return the name to show. A search result also has the path of its subfolder. */
-export const labelOf = (key, at) => sanitizeName(key.slice(at.length).replace(/\/$/, "")) || "/";
-
-/** A link into a folder, or a button that opens a file's preview. */
-export function EntryLink({ bucket, at, entry, open, children }) {
-  const label = html`${children}<span>${labelOf(entry.key, at)}</span>`;
-  return isFolder(entry.key)
-    ? html`<a class="row-link file" href=${to("buckets", bucket.id, "files", { at: entry.key })}>${label}</a>`
-    : html`<button class="row-link file" onClick=${() => open("preview", entry)}>${label}</button>`;
+export function List({ files }) {
+  const { tiles } = usePictures(files.bucket, files.isCovered, PICTURES);
+  const now = Date.now();
+  const row = (entry) => html`<${Row} key=${entry.key} ...${{ files, entry, tiles, now }} />`;
+  return html`<table class="files">
+    <thead><tr>
+      <td class="kind-cell"><${AllBox} selection=${files.selection} /></td>
+      <${Heading} files=${files} sort="name" style="name-head" />
+      <th class="sharing-cell"><span class="hidden-text">${t("browser.sharing")}</span></th>
+      <${Heading} files=${files} sort="modified" style="date-cell" />
+      <${Heading} files=${files} sort="size" style="size-cell" />
+      <td class="actions-cell"></td></tr></thead>
+    <tbody>${files.entries.map(row)}</tbody></table>`;
 }
 
-export const SelectBox = ({ at, entry, selection }) =>
-  html`<${EntryBox} selection=${selection} entry=${entry} name=${labelOf(entry.key, at)} />`;
+function Heading({ files: { order, setOrder }, sort, style }) {
+  const isCurrent = order.sort === sort;
+  const direction = order.descending ? "descending" : "ascending";
+  const descending = isCurrent ? !order.descending : sort !== "name";
+  return html`<th class=${style} aria-sort=${isCurrent ? direction : null}>
+    <button class="sort" onClick=${() => setOrder({ sort, descending })}>${t(`files.${sort}`)}</button></th>`;
+}
 
-export const ActionsButton = ({ at, entry, open }) => html`
-  <button class="button quiet small entry-actions" aria-label=${t("browser.actions")}
-    aria-description=${labelOf(entry.key, at)}
-    aria-haspopup="dialog" onClick=${() => open("actions", entry)}><${Icon} name="more" /></button>`;
-
-export function List({ entries, order, setOrder, ...shared }) {
-  const heading = (sort, style) => {
-    const direction = order.sort === sort ? (order.descending ? "descending" : "ascending") : null;
-    const descending = direction ? !order.descending : sort !== "name";
-    return html`<th class=${style} aria-sort=${direction}>
-      <button class="sort" onClick=${() => setOrder({ sort, descending })}>${t(`files.${sort}`)}</button></th>`;
-  };
-  return html`
-    <div class="table"><table class="files">
-      <thead><tr><td class="box-cell"><${AllBox} selection=${shared.selection} /></td>
-        ${heading("name")}${heading("size", "number")}${heading("modified", "wide-only")}<td></td></tr></thead>
-      <tbody>${entries.map(
-        (entry) => html`<tr key=${entry.key}>
-        <td class="box-cell"><${SelectBox} entry=${entry} ...${shared} /></td>
-        <td class="name-cell"><${EntryLink} entry=${entry} ...${shared}><${Icon} name=${iconOf(entry)} /><//></td>
-        <td class="number">${
-          isFolder(entry.key)
-            ? html`<${FolderSize} bucket=${shared.bucket}
-          entry=${entry} />`
-            : bytes(entry.size)
-        }</td>
-        <td class="wide-only soft date-cell">${!isFolder(entry.key) && dateTime(entry.modified)}</td>
-        <td class="actions-cell"><${ActionsButton} entry=${entry} ...${shared} /></td></tr>`,
-      )}
-      </tbody></table></div>`;
+function Row({ files, entry, tiles, now }) {
+  const { bucket, shares } = files;
+  const facts = isFolder(entry.key)
+    ? html`<td class="count-cell" colspan="2"><${FolderSize} bucket=${bucket} entry=${entry} /></td>`
+    : html`<td class="date-cell" title=${dateTime(entry.modified)}>${shortDate(entry.modified, now)}</td>
+      <td class="size-cell">${bytes(entry.size)}</td>`;
+  return html`<tr ...${entryAttributes(files, entry)}>
+    <td class="kind-cell">
+      <${Picture} bucket=${bucket} entry=${entry} tiles=${tiles} /><${SelectBox} files=${files} entry=${entry} /></td>
+    <td class="name-cell"><${EntryLink} files=${files} entry=${entry} /></td>
+    <td class="sharing-cell"><${SharingMark} shares=${shares.get(entry.key)} /></td>
+    ${facts}
+    <td class="actions-cell"><${ActionsButton} files=${files} entry=${entry} /></td></tr>`;
 }

@@ -3,8 +3,7 @@
 import { hasBin } from "../../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../../folder-jobs.js";
 import { Dialog, Field, Form, Password } from "../../../parts/dialog.js";
-import { doneText, FolderJob, Problems } from "../../../parts/folder-job.js";
-import { toast } from "../../../parts/toasts.js";
+import { FolderJob, Problems, toastDone } from "../../../parts/folder-job.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../../view.js";
 import { typedFolder } from "./folder-names.js";
@@ -45,22 +44,27 @@ async function lossText(source, fields) {
   return (reasons.exists || !complete) && t(text, { n: reasons.exists ?? 0 });
 }
 
-/** `mode` is "rename", "move" or "copy". See dialogs.js for `keys` and `everything`. */
-export function MoveDialog({ bucket, at, keys, everything, mode, close, changed }) {
+/**
+ * `mode` is "rename", "move" or "copy". See dialogs.js for `keys` and `everything`. `droppedOn` is
+ * the folder to which they were dragged, if they were.
+ */
+export function MoveDialog({ bucket, at, keys, everything, mode, droppedOn, close, changed }) {
   const [place, setPlace] = useState({
     bucket: bucket.id,
-    folder: mode === "rename" ? parentOf(keys[0]) : at,
+    folder: mode === "rename" ? parentOf(keys[0]) : (droppedOn ?? at),
   });
   const [shown, setShown] = useState(null);
   const form = useRef(null);
   const { job, start } = useFolderJob((ended) => {
     changed(ended.files > 0 || isClean(ended));
     if (!isClean(ended)) return;
-    toast(mode === "rename" ? t("browser.renamed") : doneText(ended));
+    toastDone(ended);
     close();
   });
   useEffect(() => setShown(null), [place]);
   useEffect(() => void (shown && form.current?.base.scrollIntoView(false)), [shown]);
+  // The drop has chosen the destination, so the dialog begins with what the node says about it.
+  useEffect(() => void (droppedOn !== undefined && form.current.base.requestSubmit()), []);
   const kind = mode === "copy" ? "copy" : "move";
   const single = keys.length === 1 ? keys[0] : null;
   const isFile = single && !isFolder(single);
@@ -72,7 +76,7 @@ export function MoveDialog({ bucket, at, keys, everything, mode, close, changed 
     const keepBoth = isConflict || shown?.keepBoth;
     setShown(null);
     const where = await destination(typed, place, oldName);
-    const fields = { kind, keys, everything, keepBoth, ...where };
+    const fields = { kind, keys, everything, keepBoth, withUndo: kind === "move", ...where };
     const asked = JSON.stringify(fields);
     const now = shown?.asked === asked ? found : await previewJob(bucket.id, fields);
     const offersBoth = "exists" in now.reasons && !keepBoth && !everything?.search;

@@ -1,4 +1,5 @@
 // Opens the full-screen viewer for the photos and videos of a folder or a search.
+import { openMenu } from "../../../parts/menu.js";
 import { withToast } from "../../../parts/toasts.js";
 import { loadStyle } from "../../../photos/dom.js";
 import { mediaKind } from "../../../photos/kinds.js";
@@ -29,8 +30,11 @@ export function ResumedViewer({ object, ...shared }) {
   return chosen.current && html`<${PhotoViewer} ...${shared} object=${chosen.current} />`;
 }
 
-/** `folder` is a result of `useFolder`. `open(name, entry)` replaces the viewer with a dialog. */
-export function PhotoViewer({ bucket, object, folder, open, close }) {
+/**
+ * `folder` is a result of `useFolder`. `open(name, entry)` replaces the viewer with a dialog, and
+ * `menuOf(entry)` returns a photo's menu.
+ */
+export function PhotoViewer({ bucket, object, folder, open, menuOf, close }) {
   const viewer = useRef(null);
   const latest = useRef(null);
   latest.current = folder;
@@ -55,7 +59,7 @@ export function PhotoViewer({ bucket, object, folder, open, close }) {
         texts: Object.fromEntries(TEXTS.map((name) => [name, t(`viewer.${name}`)])),
         actions: {
           ...(!isReadOnly() && { share: ({ entry }) => open("share", entry) }),
-          actions: ({ entry }) => open("actions", entry),
+          actions: ({ entry }, click) => openMenu(click, menuOf(entry)),
         },
         closed: close,
       });

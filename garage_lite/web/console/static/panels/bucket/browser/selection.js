@@ -2,14 +2,13 @@
 //
 // A selection is either a set of keys, or everything except a set of keys. Its size in memory
 // therefore depends on what the user clicked and not on the size of the folder.
-import { Icon } from "../../../parts/icon.js";
+import { HeaderButton } from "../../../parts/header.js";
 import { t } from "../../../texts.js";
 import { html, useState } from "../../../view.js";
 
 const NOTHING = { isAll: false, keys: new Set(), recent: [] };
 /** "Select all" names each entry up to this number, so that dialogs can list them. */
 const NAMED_MAX = 200;
-const STEPS = { ArrowUp: -1, ArrowLeft: -1, ArrowDown: 1, ArrowRight: 1 };
 
 /** Return the keys of `entries` from one key to another, in either order. */
 function rangeOf(entries, ...ends) {
@@ -37,12 +36,10 @@ export function useSelection({ entries = [], total = 0, reading }, scope, isNest
   const leftOut =
     keys.size + entries.filter(({ key }) => !keys.has(key) && isInLeftOut(key)).length;
   const count = isAll ? Math.max(total - leftOut, 0) : keys.size;
-  const set = (changed, isOn, clicked = []) => {
+  const change = (selected, unselected, clicked = []) => {
     const now = new Set(keys);
-    for (const key of changed) {
-      if (isOn === isAll) now.delete(key);
-      else now.add(key);
-    }
+    for (const key of isAll ? unselected : selected) now.add(key);
+    for (const key of isAll ? selected : unselected) now.delete(key);
     store(
       isAll && now.size >= total ? { ...NOTHING, id } : { id, isAll, keys: now, recent: clicked },
     );
@@ -53,7 +50,7 @@ export function useSelection({ entries = [], total = 0, reading }, scope, isNest
   const selectAll = () =>
     total > Math.min(loaded.length, NAMED_MAX)
       ? store({ ...NOTHING, id, isAll: true })
-      : set(loaded, true);
+      : change(loaded, []);
   return {
     count,
     total,
@@ -61,29 +58,24 @@ export function useSelection({ entries = [], total = 0, reading }, scope, isNest
     isInLeftOut,
     clear,
     hasLoaded: loaded.length > 0 && loaded.every(has),
-    selectLoaded: () => set(loaded, true),
+    selectLoaded: () => change(loaded, []),
     /** Set if there is more to select, and it is known how much. */
     selectAll: count < total && !reading && selectAll,
     /** Set if the last two clicks selected the ends of a range. It needs no keyboard. */
-    selectBetween: !between.every(has) && (() => set(between, true)),
+    selectBetween: !between.every(has) && (() => change(between, [])),
     /** With `isRange`, the entries since the previous click change too. */
     toggle(key, isRange) {
       const range = isRange ? rangeOf(entries, recent.at(-1), key) : [];
-      set([key, ...range], !has(key), [...recent.slice(-1), key]);
+      const clicked = [...recent.slice(-1), key];
+      if (has(key)) change([], [key, ...range], clicked);
+      else change([key, ...range], [], clicked);
     },
-    /** Move the end of the selection by one entry. Returns whether there is such an entry. */
-    extend(key, step) {
-      const next = loaded[loaded.indexOf(key) + step];
-      if (next === undefined) return false;
-      const isReturning =
-        has(key) &&
-        has(next) &&
-        recent.at(-1) === key &&
-        recent.at(-2) !== undefined &&
-        rangeOf(entries, recent.at(-2), key).includes(next);
-      const anchor = recent.at(-1) === key && recent.length === 2 ? recent[0] : key;
-      set(isReturning ? [key] : [key, next], !isReturning, [anchor, next]);
-      return true;
+    /** Move the end of a range from the entry `key` to the entry `next`, as Shift and an arrow do. */
+    extend(key, next) {
+      const anchor = recent.length === 2 && recent[1] === key ? recent[0] : key;
+      const range = rangeOf(entries, anchor, next);
+      const left = rangeOf(entries, anchor, key).filter((each) => !range.includes(each));
+      change(range, left, [anchor, next]);
     },
     /** Return {keys}, with `everything` instead if entries that are not loaded are selected. */
     value: () =>
@@ -93,43 +85,34 @@ export function useSelection({ entries = [], total = 0, reading }, scope, isNest
   };
 }
 
-/** The check box of one entry. Shift with a click, the space bar or an arrow key selects a range. */
-export function EntryBox({ selection, entry, name, disabled }) {
-  const pressed = (event) => {
-    if (!event.shiftKey) return;
-    const step = STEPS[event.key];
-    if (step || event.key === " ") event.preventDefault();
-    if (event.key === " ") selection.toggle(entry.key, true);
-    if (step && selection.extend(entry.key, step)) {
-      const boxes = [...event.target.closest("tbody, ul").querySelectorAll("[data-entry-box]")];
-      boxes[boxes.indexOf(event.target) + step]?.focus();
-    }
-  };
-  return html`<input type="checkbox" class="box" data-entry-box aria-label=${t("files.choose", { name })}
+/** The check box of one entry. A click with Shift selects a range. */
+export const EntryBox = ({ selection, entry, name, disabled }) => html`
+  <input type="checkbox" class="entry-box" data-entry-box aria-label=${t("files.choose", { name })}
     disabled=${disabled || selection.isInLeftOut(entry.key)} checked=${selection.has(entry.key)}
-    onClick=${(event) => selection.toggle(entry.key, event.shiftKey)}
-    onKeyDown=${pressed} onKeyUp=${(event) => event.shiftKey && event.key === " " && event.preventDefault()} />`;
-}
+    onClick=${(event) => selection.toggle(entry.key, event.shiftKey)} />`;
 
 /** The check box in the head of a table. It selects the loaded entries. */
 export const AllBox = ({ selection }) => html`
-  <input type="checkbox" class="box" aria-label=${t("files.choose_all")} checked=${selection.hasLoaded}
+  <input type="checkbox" class="entry-box" aria-label=${t("files.choose_all")} checked=${selection.hasLoaded}
     indeterminate=${selection.count > 0 && !selection.hasLoaded}
     onChange=${selection.hasLoaded ? selection.clear : selection.selectLoaded} />`;
 
-/** The size of the selection and the ways to change it. `children` are the buttons that act on it. */
-export function SelectionBar({ selection, children }) {
-  const { count, total, selectAll, selectBetween, clear } = selection;
-  const button = (action, text) =>
-    action && html`<button class="button small quiet" onClick=${action}>${text}</button>`;
-  return (
-    count > 0 &&
-    html`<div class="chosen">
-      <div class="row chosen-count">
-        <button class="button quiet icon small" aria-label=${t("files.choose_none")} title=${t("files.choose_none")}
-          onClick=${clear}><${Icon} name="close" /></button>
-        <span role="status">${t("files.chosen", { n: count })}</span>
-        ${button(selectAll, t("selection.all", { n: total }))}${button(selectBetween, t("selection.between"))}</div>
-      <div class="row">${children}</div></div>`
-  );
+/** Return the menu items that add to a selection. */
+export const extendingItems = ({ total, selectAll, selectBetween }) => [
+  selectAll && { icon: "good", text: t("selection.all", { n: total }), run: selectAll },
+  selectBetween && { icon: "sort", text: t("selection.between"), run: selectBetween },
+];
+
+/**
+ * The header while something is selected. `children` are the buttons that act on the selection.
+ * They include a menu with `extendingItems`, for which a narrow screen has no room here.
+ */
+export function SelectionHeader({ selection, children }) {
+  const extend = (item) =>
+    item && html`<button class="tool quiet roomy-only" onClick=${item.run}>${item.text}</button>`;
+  return html`<header class="page-head chosen">
+    <${HeaderButton} icon="close" text=${t("files.choose_none")} onClick=${selection.clear} />
+    <h1 class="one-line"><span role="status">${t("files.chosen", { n: selection.count })}</span></h1>
+    <div class="head-title">${extendingItems(selection).map(extend)}</div>
+    ${children}</header>`;
 }

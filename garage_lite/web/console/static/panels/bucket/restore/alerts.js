@@ -1,4 +1,4 @@
-// The alerts about mass changes: their banners, and the two ways to answer one.
+// The alerts about mass changes: their notice, and the two ways to answer one.
 import { request, useQuery } from "../../../api.js";
 import { Check, Dialog, DialogButton, Form } from "../../../parts/dialog.js";
 import { readAll } from "../../../parts/list.js";
@@ -30,16 +30,27 @@ function describe(alert) {
     ${" "}${until ? t(isAfter(firstAt) ? limit : "mass.no_versions", { when: dateTime(until) }) : t("mass.no_limit")}`;
 }
 
-export function Banners({ alerts, error, reload }) {
+/** Shows one alert at a time, first those whose files are not back yet. */
+export function MassChanges({ alerts, error, reload, isShown }) {
   const [undone, undo] = useState(null);
-  const actions = (alert) => html`<div class="row">
-    <button class="button small ${alert.isBack ? "" : "primary"}" onClick=${() => undo(alert)}>
-      ${t("mass.undo")}</button>
-    <${Answer} alert=${alert} label=${t("mass.intended")} reload=${reload}
-      offersUnwatch=${alert.canUnwatch && !alert.isBack} /></div>`;
-  const banner = (alert) => html`<div key=${alert.id} class="page banner">
-    <${Notice} kind=${alert.isBack ? "" : "bad"} action=${actions(alert)}>${describe(alert)}<//></div>`;
-  return html`${alerts.map(banner)}<${ErrorNotice} error=${error} />
+  const [chosenId, choose] = useState(null);
+  const ordered = [...alerts].sort((a, b) => Boolean(a.isBack) - Boolean(b.isBack));
+  const alert = ordered.find(({ id }) => id === chosenId) ?? ordered[0];
+  const position = ordered.indexOf(alert) + 1;
+  const next = html`<button class="button small quiet" onClick=${() => choose(ordered[position]?.id)}>
+    ${t("mass.next", { position, total: ordered.length })}</button>`;
+  const actions =
+    alert &&
+    html`<div class="row">
+      <button class="button small ${alert.isBack ? "" : "primary"}" onClick=${() => undo(alert)}>
+        ${t("mass.undo")}</button>
+      <${Answer} key=${alert.id} alert=${alert} label=${t("mass.intended")} reload=${reload}
+        offersUnwatch=${alert.canUnwatch && !alert.isBack} />
+      ${ordered.length > 1 && next}</div>`;
+  const notice = alert
+    ? html`<${Notice} kind=${alert.isBack ? "" : "bad"} action=${actions}>${describe(alert)}<//>`
+    : html`<${ErrorNotice} error=${error} />`;
+  return html`${isShown && html`<div class="banner">${notice}</div>`}
     ${undone && html`<${Undo} key="undo" alert=${undone} reload=${reload} close=${() => undo(null)} />`}`;
 }
 

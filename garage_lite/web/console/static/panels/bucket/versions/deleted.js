@@ -1,17 +1,26 @@
 // The bin of a versioned bucket: its deleted files and folders, which a job on the node restores.
 import { useJobEnd } from "../../../folder-jobs.js";
+import { HeaderButton, HeaderSearch, MenuButton } from "../../../parts/header.js";
 import { Icon } from "../../../parts/icon.js";
-import { More, SearchBox } from "../../../parts/list.js";
+import { More } from "../../../parts/list.js";
 import { Notice, Spinner, Tag } from "../../../parts/status.js";
+import { placeAddress, placeName, placeOf, usePlaces } from "../../../places.js";
 import { go, to } from "../../../router.js";
 import { bytes, dateTime, t } from "../../../texts.js";
 import { mayWriteBelow } from "../../../user.js";
 import { html, useEffect, useState } from "../../../view.js";
-import { isFolder } from "../browser/folder.js";
+import { TypeIcon } from "../browser/file-types.js";
+import { isFolder, labelOf } from "../browser/folder.js";
 import { ListingError } from "../browser/given.js";
-import { iconOf, labelOf } from "../browser/list.js";
-import { AllBox, EntryBox, SelectionBar, useSelection } from "../browser/selection.js";
-import { Path } from "../browser/toolbar.js";
+import { useListKeys } from "../browser/keyboard.js";
+import { Path } from "../browser/path.js";
+import {
+  AllBox,
+  EntryBox,
+  extendingItems,
+  SelectionHeader,
+  useSelection,
+} from "../browser/selection.js";
 import { Empty } from "./empty.js";
 import { HistoryDialog } from "./history.js";
 import { RestoreDialog } from "./restoring.js";
@@ -43,40 +52,45 @@ export function Tab({ bucket, query, reload }) {
   const shared = { bucket, folder, selection, restore, showHistory: setHistory };
   const row = (each) =>
     html`<${Row} key=${each.key} row=${each} mayRestore=${mayRestore(each)} ...${shared} />`;
-  return html`
-    <${Head} bucket=${bucket} scope=${scope} reload=${renew} />
-    ${
-      deletion &&
-      html`<${Notice} action=${!search && restoreAll}>${t("bin.one_deletion")}${" "}
-      <a href=${to("buckets", bucket.id, "deleted", { at: folder, search })}>${t("bin.all_deletions")}</a><//>`
-    }
-    <${SelectionBar} selection=${selection}>
-      <button class="button small primary" onClick=${() => restore(selection.value())}>
-        ${t("versions.restore_chosen")}</button><//>
-    <${ListingError} bucket=${bucket} at=${folder} list=${list} reloadBucket=${reload} />
-    ${!list.error && list.reading !== false && html`<${Progress} read=${list.read} />`}
-    ${
-      rows.length > 0 &&
-      html`<div class="card bin">
+  useListKeys({ selection, entries: list.entries, scope: folder });
+  const isEmpty = list.total === 0 && list.reading === false;
+  return html`<div class="bin-page">
+    <${Header} bucket=${bucket} scope=${scope} isHidden=${selection.count > 0} />
+    ${selection.count > 0 && html`<${SelectedHeader} selection=${selection} restore=${restore} />`}
+    <div class="stack">
+      <${Bins} bucket=${bucket} folder=${folder} />
+      <div class="spread bin-head">
+        <p class="hint grow">${t(bucket.versioning ? "versions.deleted_hint" : "bin.absent")}${" "}
+          <a href=${to("buckets", bucket.id, "files", { at: folder })}>${t("versions.back")}</a></p>
+        ${bucket.versioning && html`<${Empty} buckets=${[bucket]} reload=${renew} />`}</div>
       ${
-        selectable.length > 1 &&
-        html`<label class="row soft"><${AllBox} selection=${selection} />
-        ${t("files.choose_all")}</label>`
+        deletion &&
+        html`<${Notice} action=${!search && restoreAll}>${t("bin.one_deletion")}${" "}
+          <a href=${to("buckets", bucket.id, "deleted", { at: folder, search })}>${t("bin.all_deletions")}</a><//>`
       }
-      <ul class="names versions" aria-label=${t("versions.deleted")}>${rows.map(row)}</ul></div>`
-    }
-    ${
-      list.total === 0 &&
-      list.reading === false &&
-      html`<div class="card empty">
-      <h2>${t(folder || search ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`
-    }
-    <${More} list=${list} />
+      <${ListingError} bucket=${bucket} at=${folder} list=${list} reloadBucket=${reload} />
+      ${
+        rows.length > 0 &&
+        html`<div class="bin ${selection.count > 0 ? "selecting" : ""}">
+          ${
+            selectable.length > 1 &&
+            html`<label class="row soft"><span class="kind-cell"><${AllBox} selection=${selection} /></span>
+              ${t("files.choose_all")}</label>`
+          }
+          <ul class="names versions" aria-label=${t("versions.deleted")}>${rows.map(row)}</ul></div>`
+      }
+      ${
+        isEmpty &&
+        html`<div class="empty"><span class="empty-icon"><${Icon} name="trash" /></span>
+          <h2>${t(folder || search ? "versions.none_matching" : "versions.none_deleted")}</h2></div>`
+      }
+      <${More} list=${list} /></div>
+    ${!list.error && list.reading !== false && html`<${Progress} read=${list.read} />`}</div>
     ${dialog}
     ${
       history !== null &&
       html`<${HistoryDialog} bucket=${bucket} name=${history} changed=${renew}
-      close=${() => setHistory(null)} />`
+        close=${() => setHistory(null)} />`
     }`;
 }
 
@@ -99,27 +113,41 @@ function useRestoring(bucket, list, renew, unselect) {
   return { restore, restored, dialog };
 }
 
-function Head({ bucket, reload, scope: { folder, search, deletion } }) {
-  const submit = (event) => {
-    event.preventDefault();
-    const typed = new FormData(event.target).get("search").trim();
-    go("buckets", bucket.id, "deleted", { at: folder, search: typed, deletion });
-  };
-  return html`
-    <div class="spread bin-head">
-      <div class="grow"><h2>${t("versions.deleted")}</h2><p class="hint">${t("versions.deleted_hint")}</p></div>
-      <${Empty} buckets=${[bucket]} reload=${reload} />
-      <a class="button" href=${to("buckets", bucket.id, "files", { at: folder })}>
-        <${Icon} name="back" />${t("versions.back")}</a></div>
-    <form class="files-head" onSubmit=${submit}>
-      ${folder && html`<${Path} bucket=${bucket} at=${folder} tab="deleted" />`}
-      <${SearchBox} key=${`${folder} ${search}`} label=${t("versions.words")} name="search"
-        defaultValue=${search ?? ""} />
-      <button class="button">${t("versions.search")}</button></form>`;
+function Header({ bucket, scope: { folder, search, deletion }, isHidden }) {
+  const [typed, setTyped] = useState(search ?? "");
+  useEffect(() => setTyped(search ?? ""), [folder, search]);
+  const submit = (text) =>
+    go("buckets", bucket.id, "deleted", { at: folder, search: text.trim(), deletion });
+  return html`<header class="page-head" hidden=${isHidden}>
+    <${Path} bucket=${bucket} at=${folder} tab="deleted" top=${t("shell.bin")} />
+    <${HeaderSearch} label=${t("browser.search_bin")} value=${typed} setValue=${setTyped} submit=${submit} /></header>`;
 }
 
-const Progress = ({ read }) =>
-  html`<${Spinner} text=${read ? t("bin.searching", { n: read }) : undefined} />`;
+function SelectedHeader({ selection, restore }) {
+  const items = extendingItems(selection);
+  const menu = () => ({ title: t("files.chosen", { n: selection.count }), items });
+  return html`<${SelectionHeader} selection=${selection}>
+    <${HeaderButton} icon="history" text=${t("versions.restore")} hasLabel style="labelled"
+      aria-label=${t("versions.restore_chosen")} onClick=${() => restore(selection.value())} />
+    ${items.some(Boolean) && html`<${MenuButton} menu=${menu} style="not-roomy" />`}<//>`;
+}
+
+/** Each space has a bin of its own. These links lead from one to the next. */
+function Bins({ bucket, folder }) {
+  const places = usePlaces(bucket.id).places.filter(({ hasBin }) => hasBin);
+  const current = placeOf(places, bucket.id, folder);
+  const link = (
+    place,
+  ) => html`<a key=${place.id + place.folder} href=${placeAddress(place, "deleted")}
+    aria-current=${place === current ? "page" : null}>${placeName(place)}</a>`;
+  return (
+    places.length > 1 &&
+    html`<nav class="page-links" aria-label=${t("bin.places")}>${places.map(link)}</nav>`
+  );
+}
+
+const Progress = ({ read }) => html`<div class="list-status">
+  <${Spinner} text=${read ? t("bin.searching", { n: read }) : undefined} /></div>`;
 
 function detailsOf({ key, cause, first, last, files, size, isCounting }) {
   const [from, until] = [dateTime(first), dateTime(last)];
@@ -133,36 +161,36 @@ function detailsOf({ key, cause, first, last, files, size, isCounting }) {
   return [count, !isCounting && bytes(size), when].filter(Boolean).join(" · ");
 }
 
-/** A rule may name a later year than a Date can hold. */
+/** A rule may name a later year than a Date can hold, and a file may outlast its period. */
 function expiryOf({ expires }, { objectLock }) {
   if (!expires || expires > 8e15) return t("bin.stays");
+  if (expires < Date.now()) return t("bin.due", { when: dateTime(expires) });
   return t(objectLock ? "bin.until_unlocked" : "bin.until", { when: dateTime(expires) });
 }
 
 function Row({ bucket, folder, row, mayRestore, selection, restore, showHistory }) {
   const { path, deletion } = rowOf(row.key);
   const name = labelOf(path, folder);
-  const label = html`<${Icon} name=${iconOf({ key: path, size: row.size })} /><strong>${name}</strong>`;
   const inside = to("buckets", bucket.id, "deleted", {
     at: path,
     deletion: !row.isCounting && deletion,
   });
-  return html`<li>
+  const box = html`<${EntryBox} selection=${selection} entry=${row} name=${name} disabled=${row.isCounting} />`;
+  return html`<li data-key=${row.key} data-selected=${selection.has(row.key) && mayRestore ? "" : null}>
     <div class="bin-entry">
-      ${mayRestore && html`<${EntryBox} selection=${selection} entry=${row} name=${name} disabled=${row.isCounting} />`}
+      <span class="kind-cell"><${TypeIcon} entry=${{ key: path, size: row.size }} />${mayRestore && box}</span>
       <div>${
         isFolder(path)
-          ? html`<a class="row-link file" href=${inside}>${label}</a>`
-          : html`<p class="file">
-        ${label}</p>`
+          ? html`<a class="row-link" data-opens href=${inside}><strong>${name}</strong></a>`
+          : html`<strong>${name}</strong>`
       }
         <p class="soft small-text">${row.cause === "move" && html`<${Tag}>${t("bin.moved_tag")}<//> `}
           ${detailsOf(row)} · ${expiryOf(row, bucket)}</p></div></div>
     <div class="row">
       ${
         !isFolder(path) &&
-        html`<button class="button small quiet" aria-description=${name}
-        onClick=${() => showHistory(path)}>${t("versions.history")}</button>`
+        html`<${HeaderButton} icon="history" text=${t("versions.history")} hasLabel style="quiet"
+          aria-description=${name} onClick=${() => showHistory(path)} />`
       }
       ${
         mayRestore &&

@@ -1,0 +1,45 @@
+// The card in the sidebar: an administrator's last backup and free space, or a member's quota.
+import { read, useQuery } from "../api.js";
+import { Icon } from "../parts/icon.js";
+import { ProgressBar } from "../parts/status.js";
+import { to } from "../router.js";
+import { bytes, percent, relative, t } from "../texts.js";
+import { user } from "../user.js";
+import { html } from "../view.js";
+
+const SECONDS = 30;
+
+/** Return {text, isGood} for a response of GetBackupStatus. */
+export function backupSummary({ lastGood, destinations, inNoBackup }) {
+  if (!lastGood) return { text: t("shell.card_no_backup"), isGood: false };
+  const when = relative(-lastGood.ageSeconds);
+  if (inNoBackup.length) return { text: t("shell.card_partly", { when }), isGood: false };
+  const isKeptUp =
+    destinations.length > 0 && !destinations.some((each) => each.isOverdue || each.lastError);
+  return { text: t("shell.card_backed_up", { when }), isGood: isKeptUp };
+}
+
+/** `space` is {free, usedShare}, or null if that is unknown or a member has no quota. */
+export function StorageCard({ space }) {
+  const asksBackup = user.administrator && !user.offline;
+  const fetchBackup = (signal) => asksBackup && read("GetBackupStatus", {}, { signal });
+  // After an error, the card makes no claim. Overview shows the error.
+  const { data, error } = useQuery(fetchBackup, [asksBackup], SECONDS);
+  const backup = data && !error && backupSummary(data);
+  if (!backup && !space) return null;
+  const address = user.administrator ? to("overview") : to("buckets", "space");
+  return html`<a class="storage-card sidebar-only" href=${address}>
+    ${
+      backup &&
+      html`<strong class=${backup.isGood ? "good" : "warn"}>
+        <${Icon} name=${backup.isGood ? "shield" : "warn"} />${backup.text}</strong>`
+    }
+    ${space && html`<${FreeSpace} ...${space} />`}</a>`;
+}
+
+function FreeSpace({ free, usedShare }) {
+  const kind = usedShare >= 0.95 ? "bad" : usedShare >= 0.85 ? "warn" : "";
+  const label = t("shell.card_used", { share: percent(usedShare) });
+  return html`<${ProgressBar} value=${usedShare} kind=${kind} label=${label} />
+    <span class="soft">${t("shell.card_free", { size: bytes(free) })}</span>`;
+}
