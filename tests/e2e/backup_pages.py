@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, picture
+from tests.e2e.files_page import go_to, navigation
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
 from tests.support.waiting import until
 
@@ -35,7 +36,8 @@ def log_in(page, box, password):
 
 
 def open_overview(page):
-    page.get_by_role("link", name="Overview").click(**SLOW)
+    expect(navigation(page)).to_be_visible(**SLOW)
+    go_to(page, "Overview")
 
 
 def usb_disk(contents):

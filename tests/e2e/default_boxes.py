@@ -21,6 +21,7 @@ from playwright.sync_api import Locator, Page, Playwright, expect
 from garage_lite.web.i18n import translate
 from tests.cluster.machines import Machine
 from tests.e2e.browser import NAME, PASSWORD, Watched, launch, opened
+from tests.e2e.files_page import from_header_menu, go_to
 from tests.support.waiting import until
 
 SLOW_MS = 240_000
@@ -143,8 +144,9 @@ def see_title(page: Page, key: str) -> None:
 
 def open_panel(page: Page, name: str) -> None:
     name = "advanced" if name == "nodes" else name  # which a single box has too
-    page.get_by_role("navigation").get_by_role("link", name=t(f"shell.{name}")).first.click()
-    see_title(page, f"shell.{name}")
+    title = "files.all" if name == "buckets" else f"shell.{name}"
+    go_to(page, t(title))
+    see_title(page, title)
 
 
 def card(page: Page, name: str) -> Locator:
@@ -204,7 +206,7 @@ def open_bucket(page: Page, tab: str) -> None:
     open_panel(page, "buckets")
     page.get_by_role("rowheader").get_by_role("link", name="files").click()
     if tab != "files":
-        page.get_by_role("link", name=t("bucket.open_settings")).click()
+        from_header_menu(page, t("bucket.open_settings"))
         tabs = page.get_by_role("navigation", name="files", exact=True)
         tabs.get_by_role("link", name=t(f"bucket.{tab}")).click()
 
