@@ -3,6 +3,7 @@
 from playwright.sync_api import expect
 
 from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, opened, picture
+from tests.e2e.files_page import from_entry_menu
 from tests.web.console.visitor import PASSWORD, with_space
 
 
@@ -33,11 +34,8 @@ def test_a_members_phone_from_its_first_day_to_its_loss(page, node):
     look(page, "settings")
 
     page.goto(f"{node.url}/#/buckets/{bucket}/files")
-    for action in ("Rename", "Delete"):
-        page.get_by_role("row").filter(has_text="phone").get_by_role(
-            "button", name="Actions"
-        ).click()
-        dialog.get_by_role("button", name=action).click()
+    for action, item in (("Rename", "Rename"), ("Delete", "Move to the bin")):
+        from_entry_menu(page, "<b>Zoe's phone", item)
         if action == "Rename":
             dialog.get_by_label("Name", exact=True).fill("Photos")
             dialog.get_by_role("button", name=action).click()

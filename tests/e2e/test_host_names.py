@@ -3,6 +3,7 @@
 from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, picture
+from tests.e2e.files_page import from_header_menu
 from tests.support.process import free_ports
 from tests.web.console.visitor import new_member, publish
 
@@ -18,8 +19,8 @@ def test_a_conflict_is_shown_and_resolved(page, node):
 
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("Address taken")).to_have_count(1)
-    page.get_by_role("link", name=host).click()
-    page.get_by_role("link", name="Bucket settings").click()
+    page.get_by_role("main").get_by_role("link", name=host).click()
+    from_header_menu(page, "Bucket settings")
     page.get_by_role("link", name="Website", exact=True).click()
     expect(page.get_by_text("that address belongs to the bucket blog")).to_be_visible()
     expect(page.get_by_role("link", name=f"http://{host}")).to_have_count(0)

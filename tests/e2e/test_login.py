@@ -6,6 +6,7 @@ from playwright.sync_api import Browser, expect
 
 from tests.e2e.browser import NAME, NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import go_to
 
 
 def test_in_and_out(browser: Browser, node: ConsoleNode) -> None:
@@ -37,16 +38,17 @@ def test_logging_in_again_returns_to_the_same_page(browser: Browser, node: Conso
     with opened(browser) as (page, watched):
         watched.tolerated = ["401 (Unauthorized)", "403 (Forbidden)"]
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
-        page.goto(f"{node.url}/#/keys")  # This page does not poll, so only the click gets a 401.
+        # Only the sidebar polls on this page, and so rarely that the click gets the first 401.
+        page.goto(f"{node.url}/#/keys")
         page.wait_for_load_state("networkidle")
         page.context.clear_cookies()  # as when another tab logs out
-        page.get_by_role("link", name="Files", exact=True).click()
+        go_to(page, "All files")
         page.get_by_label("Password").fill("wrong password")
         page.get_by_role("button", name="Log in").click()
         expect(page.get_by_role("alert")).to_have_text("Incorrect password.")
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Log in").click()
-        expect(page.get_by_role("heading", name="Files", exact=True)).to_be_visible()
+        expect(page.get_by_role("heading", name="All files", exact=True)).to_be_visible()
 
 
 def test_a_cookie_that_the_browser_refuses_is_explained(browser, node):

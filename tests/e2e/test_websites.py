@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NAME, check_accessible, check_fits, picture
+from tests.e2e.files_page import from_header_menu
 from tests.support.process import free_ports
 
 FILES = {
@@ -48,8 +49,8 @@ def test_a_single_page_application_without_types(page, node):
         expect(page.get_by_role("heading")).to_have_css("color", "rgb(1, 2, 3)")
         assert page.url == site + expected
         page.goto(f"{node.url}/#/buckets")
-        page.get_by_role("link", name="app", exact=True).click()
-        page.get_by_role("link", name="Bucket settings").click()
+        page.get_by_role("main").get_by_role("link", name="app", exact=True).click()
+        from_header_menu(page, "Bucket settings")
         page.get_by_role("link", name="Website", exact=True).click()
         expect(page.get_by_text("1 redirect rule that was set outside")).to_be_visible()
 
