@@ -10,6 +10,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import PASSWORD, check_accessible, confirm, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_header_menu
 from tests.support.process import REGION
 from tests.support.waiting import until
 
@@ -30,7 +31,7 @@ def test_a_preview_and_a_restore(page, node):
         bucket = Client(node).ask("GET", "/v2/GetBucketInfo", globalAlias="papers")["id"]
 
         page.goto(f"{node.url}/#/buckets/{bucket}/files")
-        page.get_by_role("button", name="Go back in time").click()
+        from_header_menu(page, "Go back in time")
         page.get_by_label("Date and time").fill(page.evaluate(_LOCAL_TIME, then * 1000))
         page.get_by_label("Move newer files to the bin").check()
         page.get_by_role("button", name="Preview").click()
@@ -43,7 +44,7 @@ def test_a_preview_and_a_restore(page, node):
         expect(page.get_by_text("The restore is complete.")).to_be_visible()
         assert s3.get_object(Bucket="papers", Key="thesis")["Body"].read() == b"draft"
         page.reload()
-        page.get_by_role("button", name="Go back in time").click()
+        from_header_menu(page, "Go back in time")
         expect(page.get_by_text("Moved to the bin: 1")).to_be_visible()
 
 

@@ -20,6 +20,7 @@ from tests.e2e.browser import (
     prefer_lists,
 )
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_entry_menu, from_header_menu, header, menu_items
 from tests.support.waiting import until
 
 JULY = 1_752_494_400
@@ -75,6 +76,7 @@ def test_sort_search_and_download_a_selection(page, node, client):
     with zipfile.ZipFile(download.value.path()) as found:
         renamed = "sorted/_img src=x_ _a_~0bc6157cd1b5143a.txt"  # so that Windows accepts it
         assert found.namelist() == [renamed, "sorted/trip/IMG_1.jpg"]
+    page.keyboard.press("Escape")  # The selection's header has no search.
     page.get_by_role("searchbox").fill("mg_")
     expect(names).to_have_text(["trip/IMG_1.jpg"])
 
@@ -125,7 +127,7 @@ def test_grid_and_previews(page, node, client):
     }
     at = open_with(page, node, client, "previews", files)
     page.get_by_role("button", name="Grid").click()
-    expect(page.locator(".thumbnail.drawn")).to_have_count(2)
+    expect(page.locator(".wall .picture.drawn")).to_have_count(2)
     look(page, "files-grid")
     page.get_by_role("button", name="1.png").click()
     dialog = page.get_by_role("dialog")
@@ -156,24 +158,20 @@ def test_rename_move_and_copy(page, node, client):
     at = open_with(page, node, client, "moving", files)
     dialog, names = page.get_by_role("dialog"), page.locator(".name-cell")
 
-    def choose(name, action):
-        page.get_by_role("row").filter(has_text=name).get_by_role("button", name="Actions").click()
-        dialog.get_by_role("button", name=action).click()
-
     def confirm(action):
         dialog.get_by_role("button", name=action, exact=True).click()
 
-    choose("a.txt", "Rename")
+    from_entry_menu(page, "a.txt", "Rename")
     expect(dialog.get_by_label("Name", exact=True)).to_have_value("a.txt")
     dialog.get_by_label("Name", exact=True).fill("b.txt")
     confirm("Rename")
     expect(dialog).to_contain_text("already exists")
     confirm("Cancel")
-    choose("old", "Rename")
+    from_entry_menu(page, "old", "Rename")
     dialog.get_by_label("Name", exact=True).fill(" new ")
     confirm("Rename")
     expect(names).to_have_text(["new", "a.txt", "b.txt"])
-    choose("new", "Copy")
+    from_entry_menu(page, "new", "Copy")
     confirm("new")
     expect(dialog).to_contain_text("Destination folder: /new/")
     confirm("Copy")
@@ -207,7 +205,7 @@ def test_the_main_button_of_a_move_or_copy_keeps_both(page, node, client, action
     at = open_with(page, node, client, f"both-{action.lower()}", there | chosen)
     page.get_by_role("checkbox", name="Select all").check()
     page.get_by_role("checkbox", name="Select to").uncheck()
-    page.get_by_role("button", name=action).click()
+    from_header_menu(page, action)
     page.get_by_role("button", name="to", exact=True).click()
     expect(page.get_by_text("Destination folder: /to/")).to_be_visible()
     main = page.locator("dialog .primary")
@@ -240,9 +238,9 @@ def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, 
     headers = client.call("GET", f"{at}/content", key="summer/IMG_2.txt").headers
     assert headers["x-amz-meta-mtime"] == f"{JULY}.000"
     page.reload()
-    expect(page.locator(".bucket-head")).to_contain_text("2 files, 9 MB")
-    expect(page.locator(".bucket-head")).not_to_contain_text("of old")
-    expect(page.locator(".folder-size span")).to_have_text(["9 MB", "2 files"])
+    expect(page.locator(".bucket-summary")).to_contain_text("2 files, 9 MB")
+    expect(page.locator(".bucket-summary")).not_to_contain_text("of old")
+    expect(page.locator(".folder-size span")).to_have_text(["2 files · 9 MB"])
 
     client.ask("POST", f"{at}/delete", {"folder": "summer/"})
     page.goto(f"{node.url}/#/buckets/{bucket}/deleted")
@@ -271,7 +269,7 @@ def test_every_file_of_a_large_upload_is_checked_and_both_can_be_kept(page, node
     expect(page.get_by_role("dialog")).to_have_count(0)
     choose("cat.jpg", "cat (3).jpg")
     page.get_by_role("button", name="Keep both").click()
-    expect(page.locator(".tiles > li")).to_have_count(4)
+    expect(page.locator(".wall > li")).to_have_count(4)
     names = ("cat.jpg", "cat (2).jpg", "cat (4).jpg")
     found = [client.call("GET", f"{at}/content", key=name).body for name in names]
     assert found == [b"old", b"older", b"new"]
@@ -300,7 +298,7 @@ def test_ticked_files_are_restored_with_one_audit_entry(page, node, client):
 def test_folders_the_bin_and_old_versions_have_their_sizes(page, node, client):
     files = {f"wide/{n}/file": bytes(1000) for n in range(25)} | {"small/": b"", "small/a/b": b"1"}
     at = open_with(page, node, client, "counted", files)
-    expect(page.locator(".folder-size .soft")).to_have_text(["1 file", "25 files"])
+    expect(page.locator(".folder-size")).to_contain_text(["1 file · ", "25 files · 25 kB"])
     node.asked("SetBucketVersioning", {"bucketId": at.rpartition("/")[2], "enabled": True})
     assert client.call("PUT", f"{at}/content", bytes(4000), key="wide/0/file").status == 200
     client.ask("POST", f"{at}/delete", {"keys": ["wide/1/file", "wide/2/file"]})
@@ -309,9 +307,9 @@ def test_folders_the_bin_and_old_versions_have_their_sizes(page, node, client):
         page.locator(".folder-size").last,
         "2 kB of deleted files and 1 kB of old versions",
     )
-    expect(wide.locator("span")).to_have_text(["26 kB", "23 files", "+ 3 kB deleted or old"])
+    expect(wide.locator("> *")).to_have_text(["23 files · 26 kB", "+ 3 kB deleted or old"])
     expect(wide).to_have_attribute("title", re.compile(besides.replace(" ", r"\s")))
-    expect(page.locator(".bucket-head")).to_contain_text(f"26 kB (plus {besides})")
+    expect(page.locator(".bucket-summary")).to_contain_text(f"26 kB (plus {besides})")
     look(page, "folder-sizes")
     for expected in (["wide", "small"], ["small", "wide"]):
         page.get_by_role("button", name="Size").click()
@@ -320,7 +318,7 @@ def test_folders_the_bin_and_old_versions_have_their_sizes(page, node, client):
 
 def test_a_folder_is_not_called_empty_during_an_upload(page, node, client):
     open_with(page, node, client, "arriving", {})
-    expect(page.locator(".empty")).to_contain_text("No files yet")
+    expect(page.locator(".empty")).to_contain_text("This folder is empty")
     held = []
     page.route("**/content?*", lambda route: held.append(route))
     page.get_by_test_id("files").set_input_files({"name": "a", "mimeType": "a/b", "buffer": b"1"})
@@ -343,10 +341,11 @@ def test_files_and_previews_get_most_of_a_phone_screen(browser, node, client):
         expect(names).to_have_count(9)
         picture(page, "phone-files", full_page=False)
         assert page.locator(".files").bounding_box()["y"] < 0.4 * NARROW["height"]
-        page.get_by_role("button", name="Plus d’options").click()
-        expect(page.get_by_role("button", name="Nouveau dossier")).to_be_visible()
+        header(page).get_by_role("button", name="Ajouter").click()
+        expect(menu_items(page).filter(has_text="Nouveau dossier")).to_be_visible()
         check_fits(page)
         picture(page, "phone-tools", full_page=False)
+        page.keyboard.press("Escape")
 
         page.get_by_role("button", name="1.png").click()
         dialog.get_by_role("button", name="Suivant").click()

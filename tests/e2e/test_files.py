@@ -13,6 +13,7 @@ from playwright.sync_api import Page, Request, Route, expect
 from tests.e2e.browser import NARROW, WIDE, Watched, confirm, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import entry, from_header_menu, header
 from tests.support.waiting import until
 
 MIB = 1 << 20
@@ -49,7 +50,7 @@ def client(node: ConsoleNode) -> Client:
 
 def open_bucket(page: Page, node: ConsoleNode, at: str) -> None:
     page.goto(f"{node.url}/#/buckets/{at.rpartition('/')[2]}/files")
-    expect(page.get_by_role("button", name="Upload files")).to_be_visible()
+    expect(header(page).get_by_role("button", name="Add", exact=True)).to_be_visible()
 
 
 def test_a_search_right_after_an_upload_stands(
@@ -76,7 +77,7 @@ def test_a_folder_comes_in_and_out(
         (folder / "day 1" / f"{n:02}.txt").write_text(f"picture {n}")
     (folder / "list.md").write_text("# all")
     open_bucket(page, node, at)
-    expect(page.get_by_text("No files yet")).to_be_visible()
+    expect(page.get_by_text("This folder is empty")).to_be_visible()
     page.get_by_test_id("folder").set_input_files(folder)
     expect(page.get_by_text("13 files uploaded")).to_be_visible()
     page.get_by_role("link", name="trip").click()
@@ -95,7 +96,7 @@ def test_a_folder_comes_in_and_out(
     page.keyboard.press("Escape")
     page.get_by_role("navigation", name="Folder").get_by_role("link", name="trip").click()
     with page.expect_download() as download:
-        page.get_by_role("button", name="Download all").click()
+        from_header_menu(page, "Download all")
     assert download.value.suggested_filename == "trip.zip"
     page.get_by_role("checkbox", name="Select all").check()
     page.get_by_role("button", name="Delete").click()
@@ -257,7 +258,8 @@ def test_a_long_list_stays_open_when_one_file_goes(
     for n in range(201):  # one more than a page of the list
         client.call("PUT", f"{at}/content", b"x", key=f"{n:03}.txt")
     open_bucket(page, node, at)
-    page.get_by_role("button", name="Show more").click()
+    entry(page, "199.txt").scroll_into_view_if_needed()
+    expect(entry(page, "200.txt")).to_be_visible()
     page.get_by_role("button", name="199.txt").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     confirm(page.get_by_role("dialog"), "Delete")

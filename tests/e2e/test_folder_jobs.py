@@ -4,12 +4,13 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import WIDE, check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_entry_menu, from_header_menu, select
 
 SIZES = {"upright": {"width": 390, "height": 844}, "sideways": {"width": 844, "height": 390}}
 
 
 def look(page, name):
-    expect(page.locator("h1")).to_be_visible()
+    expect(page.locator("h1:visible")).to_be_visible()
     check_accessible(page)
     for suffix, size in (SIZES | {"wide": WIDE}).items():
         page.set_viewport_size(size)
@@ -29,11 +30,7 @@ def test_a_merge_asks_about_access_and_a_later_visit_shows_the_jobs(page, node):
         node.asked("AllowBucketAccount", grant)
     page.goto(f"{node.url}/#/buckets/{bucket}/files")
 
-    def choose(name, action):
-        page.get_by_role("row").filter(has_text=name).get_by_role("button", name="Actions").click()
-        dialog.get_by_role("button", name=action).click()
-
-    choose("Scans", "Rename")
+    from_entry_menu(page, "Scans", "Rename")
     dialog.get_by_label("Name", exact=True).fill("Papers")
     dialog.get_by_role("button", name="Rename").click()
     dialog.get_by_role("button", name="Skip existing files").click()
@@ -45,7 +42,7 @@ def test_a_merge_asks_about_access_and_a_later_visit_shows_the_jobs(page, node):
     expect(dialog).to_contain_text("these have access to both: ann.")
     look(page, "jobs-report")
     dialog.get_by_role("button", name="Close").click()
-    choose("Papers", "Delete")
+    from_entry_menu(page, "Papers", "Delete")
     expect(dialog).to_contain_text("In all: 3 files")
     expect(dialog).to_contain_text("Deleting does not revoke these: ann, bob.")
     look(page, "jobs-delete")
@@ -93,8 +90,8 @@ def test_a_copy_that_replaces_a_file_without_a_bin_needs_the_password(page, node
     for key in ("a.txt", "b.txt"):
         client.call("PUT", f"{at}/content", key.encode(), key=key)
     page.goto(f"{node.url}/#/buckets/{at.rpartition('/')[2]}/files")
-    page.get_by_label("Select a.txt").check()
-    page.get_by_role("button", name="Copy").click()
+    select(page, "a.txt")
+    from_header_menu(page, "Copy")
     dialog.get_by_label("Name", exact=True).fill("b.txt")
     dialog.locator("[name=replace]").check()
     dialog.get_by_role("button", name="Copy").click()

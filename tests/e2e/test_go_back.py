@@ -193,7 +193,7 @@ def test_a_bucket_without_versions_gets_a_new_folder(page, node, tmp_path):
     see(page, "The restore is complete.", "“docs/Restored 20")
     shoot(page, "folder")
     page.get_by_role("link", name="Open the folder").click()
-    folder = page.locator(".path a", has_text="Restored").inner_text()
+    folder = page.get_by_role("heading", level=1, name="Restored").inner_text()
     assert accident.is_back(f"docs/{folder}/a") and not accident.is_back()
     shoot(page, "files")
 

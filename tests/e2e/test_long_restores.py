@@ -27,6 +27,7 @@ from tests.e2e.backup_pages import (
     wait_for_node,
 )
 from tests.e2e.browser import PASSWORD, opened
+from tests.e2e.files_page import navigation
 from tests.services.transfer.proxy import FaultyProxy, pass_through
 from tests.support.waiting import until
 
@@ -61,7 +62,7 @@ def proxy_to(endpoint):
 def restore_files(page, box, proxy, address):
     log_in(page, box, PASSWORD)
     url = f"{box.url}/#/settings/backup?{urlencode({'destination': address})}"
-    expect(page.get_by_role("link", name="Overview")).to_be_visible()
+    expect(navigation(page)).to_be_visible()
     page.goto(url)
     proxy.inject(fail_after_the_first_megabyte, target="packs/", times=float("inf"))
     press(page, "Restore photos")
@@ -76,7 +77,7 @@ def restore_files(page, box, proxy, address):
     box.start()
     wait_for_node(box)
     log_in(page, box, PASSWORD)
-    expect(page.get_by_role("link", name="Overview")).to_be_visible()
+    expect(navigation(page)).to_be_visible()
     page.goto(f"{box.url}/#/settings/backups")
     expect(page.get_by_text("A file restore is paused")).to_be_visible(**SLOW)
     look(page, "backups-restore-paused")
