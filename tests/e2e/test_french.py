@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 
 from garage_lite.web.i18n import translate
 from tests.e2e.browser import in_french, picture
+from tests.e2e.files_page import choose, header
 from tests.web.message_examples import EXAMPLES
 
 
@@ -84,7 +85,8 @@ def test_a_bucket_on_a_phone(french_page, watched, node):
     page.goto(f"{node.url}/#/buckets")
     page.reload()
     page.get_by_role("link", name="photos").click()
-    page.get_by_role("link", name=french("bucket.open_settings")).click()
+    header(page).get_by_role("button", name=french("browser.tools")).click()
+    choose(page, french("bucket.open_settings"))
     tab = page.locator(".tabs").get_by_role("link", name=french("bucket.settings"))
     expect(tab).to_be_in_viewport(ratio=1)
     tab.click()

@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 from garage_lite.web.console.auth.second_factor import code_at
 from tests.e2e.browser import NARROW, PASSWORD, WIDE, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_header_menu, from_more_menu, go_to, menu_items, navigation
 
 OWN_PASSWORD = "four quiet rivers"
 
@@ -21,10 +22,6 @@ def look(page, name):
 
 def press(page, name):
     page.get_by_role("button", name=name, exact=True).last.click()
-
-
-def visit(page, name):
-    page.get_by_role("navigation", name="Main").get_by_role("link", name=name).click()
 
 
 def invite(page, node):
@@ -54,8 +51,11 @@ def invite(page, node):
 
 
 def use_files(page):
-    expect(page.locator(".path")).to_have_text("family / zoé")
+    expect(page.locator(".path").locator("a, h1")).to_have_text(["family", "zoé"])
     expect(page.get_by_role("link", name="Nodes")).to_have_count(0)
+    navigation(page).get_by_role("button", name="More").click()
+    expect(menu_items(page)).to_have_text(["Manual", "Log out"])
+    page.keyboard.press("Escape")
     file = {"name": "index.html", "mimeType": "text/html", "buffer": b"hello"}
     page.get_by_test_id("files").set_input_files(file)
     expect(page.get_by_role("row").filter(has_text="index.html")).to_be_visible()
@@ -64,11 +64,11 @@ def use_files(page):
     expect(page.get_by_role("row").filter(has_text="zoé")).to_be_visible()
     expect(page.get_by_text("parents")).to_have_count(0)
     expect(page.get_by_test_id("files")).to_have_count(0)
-    visit(page, "Files")
+    go_to(page, "All files")
     press(page, "New space")
     page.get_by_label("Name").fill("My Site")
     press(page, "Create")
-    page.get_by_role("link", name="Space settings").click()
+    from_header_menu(page, "Space settings")
     page.get_by_role("link", name="Website").click()
     page.get_by_role("checkbox").check()
     press(page, "Save")
@@ -76,19 +76,19 @@ def use_files(page):
     look(page, "website")
     page.get_by_role("navigation", name="my-site").get_by_role("link", name="Settings").click()
     expect(page.get_by_role("button", name="Delete this space")).to_be_visible()
-    visit(page, "Devices")
+    go_to(page, "Devices")
     press(page, "New access key")
     page.get_by_label("Name").fill("phone")
     page.get_by_label("Space", exact=True).select_option(label="family")
     press(page, "Create")
     expect(page.get_by_role("link", name="family/zoé")).to_be_visible()
     expect(page.get_by_text("QR code for a phone")).to_be_visible()
-    expect(page.get_by_role("link", name="my-site")).to_have_count(0)
+    expect(page.get_by_role("main").get_by_role("link", name="my-site")).to_have_count(0)
     look(page, "key")
 
 
 def add_second_factor(page):
-    visit(page, "Settings")
+    go_to(page, "Settings")
     press(page, "Add a second factor")
     secret = page.locator("dialog code").inner_text()
     look(page, "factor")
@@ -103,7 +103,7 @@ def add_second_factor(page):
 
 
 def remove_second_factor(page, code):
-    visit(page, "Settings")
+    go_to(page, "Settings")
     press(page, "Remove the second factor")
     page.get_by_label("Password", exact=True).fill(OWN_PASSWORD)
     confirm = page.get_by_role("dialog").get_by_role("button", name="Remove the second factor")
@@ -137,7 +137,7 @@ def test_a_members_first_day(page, browser, node):
         codes = add_second_factor(own)
         assert not seen.errors
         seen.tolerated += ["401", "403", "404"]
-        press(own, "Log out")
+        from_more_menu(own, "Log out")
         log_in(own)
         own.get_by_label("Code").fill("12")
         press(own, "Log in")
@@ -145,7 +145,7 @@ def test_a_members_first_day(page, browser, node):
         look(own, "wrong-code")
         own.get_by_label("Code").fill(codes[0])
         press(own, "Log in")
-        visit(own, "Files")
+        go_to(own, "All files")
         expect(own.get_by_role("rowheader")).to_have_count(2)
         remove_second_factor(own, codes[1])
 
@@ -158,7 +158,7 @@ def test_a_members_first_day(page, browser, node):
         log_in(own)
         expect(own.get_by_role("alert")).to_contain_text("This account is disabled")
         look(own, "disabled")
-    visit(page, "People")
+    go_to(page, "People")
     expect(page.get_by_role("cell", name="family/zoé, my-site")).to_be_visible()
     look(page, "list")
     page.goto(f"{node.url}/#/settings/security")

@@ -7,6 +7,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_add_menu
 
 SCHOOL = unicodedata.normalize("NFD", "École")
 PERMANENT = "Can delete old versions permanently"
@@ -112,11 +113,11 @@ def test_the_console_makes_no_second_folder_that_looks_the_same(page, node, tmp_
     page.goto(f"{top}?at={quote('names/École/')}")
     expect(names).to_have_text(["a"])
     page.goto(top)
-    press(page, "New folder")
+    from_add_menu(page, "New folder")
     page.get_by_role("dialog").get_by_label("Name").fill("École ")
     press(page, "Create")
-    expect(names).to_have_text(["a"])
-    page.goto(top)
+    expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("already exists")
+    press(page, "Cancel")
     (tmp_path / "École").mkdir()
     (tmp_path / "École/d").write_bytes(b"d")
     with page.expect_response(lambda each: each.request.method == "PUT"):

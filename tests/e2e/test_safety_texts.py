@@ -10,6 +10,7 @@ from playwright.sync_api import expect
 from garage_lite.core.layout.zones import existing_spelling
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.client import Client
+from tests.e2e.files_page import select, toast
 from tests.support.stored_blocks import stored_blocks
 
 
@@ -79,15 +80,20 @@ def test_versions_and_lost_blocks(page, node):
         s3.create_bucket(Bucket="versions")
         s3.put_bucket_versioning(Bucket="versions", VersioningConfiguration={"Status": "Enabled"})
         s3.put_object(Bucket="versions", Key="a.bin", Body=bytes(range(250)) * 40)
+        for number in range(101):  # More than go to the bin without a question.
+            s3.put_object(Bucket="versions", Key=f"many/{number}", Body=b"1")
     found = json.loads(node.cli("json-api", "GetBucketInfo", '{"globalAlias": "versions"}'))
     page.goto(f"{node.url}/#/buckets/{found['id']}")
-    page.get_by_label("Select a.bin").check()
+    select(page, "a.bin")
+    page.get_by_role("button", name="Delete").click()
+    expect(toast(page, "“a.bin” moved to the bin")).to_be_visible()
+    select(page, "many")
     page.get_by_role("button", name="Delete").click()
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("They go to the bin")
     expect(dialog).not_to_contain_text("be undone")
     dialog.get_by_role("button", name="Delete").click()
-    expect(page.get_by_text("1 file deleted")).to_be_visible()
+    expect(toast(page, "“many” moved to the bin")).to_be_visible()
     page.goto(f"{node.url}/#/buckets/{found['id']}/settings")
     page.reload()
     expect(page.get_by_text("of old versions. Empty it first")).to_be_visible()

@@ -13,6 +13,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, check_fits, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_more_menu
 from tests.release.nodes import request
 
 NAME = 'a b/<i>"é"\r\n.html'
@@ -125,7 +126,7 @@ def test_a_new_key_gets_a_bucket_and_the_navigation_logs_out(page, node, client)
     (key,) = client.ask("GET", "/v2/GetBucketInfo", id=bucket)["keys"]
     assert key["permissions"] == {"read": True, "write": False, "owner": False}
     dialog.get_by_role("button", name="Done").click()
-    page.get_by_role("navigation").get_by_role("button", name="Log out").click()
+    from_more_menu(page, "Log out")
     expect(page).to_have_url(re.compile("/login"))
 
 
@@ -160,8 +161,6 @@ def test_a_visitor_sends_files_and_another_downloads_the_folder(
     client.call("PUT", f"{at}/content", b"menu", key="Party/Day 1/<b>menu+.txt")
     page.set_viewport_size(size)
     page.goto(f"{bucket_url}/files?at=Party/")
-    if width < 400:
-        page.get_by_role("button", name="More options", exact=True).click()
     dialog = page.get_by_role("dialog")
     page.get_by_role("button", name="Share", exact=True).click()
     dialog.get_by_role("button", name="Collect files").click()

@@ -14,6 +14,7 @@ from playwright.sync_api import expect
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import check_accessible, check_fits, confirm, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_entry_menu, from_header_menu
 
 NAME = 'docs/<img src=x> "a" & b.txt'
 
@@ -58,8 +59,8 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
         s3.delete_object(Bucket="papers", Key=NAME)
 
     page.goto(f"{url}/files")
-    expect(page.get_by_role("heading", name="No files")).to_be_visible()
-    page.get_by_role("link", name="Deleted files").click()
+    expect(page.get_by_role("heading", name="This folder is empty")).to_be_visible()
+    from_header_menu(page, "Deleted from this folder")
     expect(page.get_by_text(NAME)).to_be_visible()
     expect(page.get_by_text("Kept until the bin is emptied")).to_be_visible()
     look(page, "deleted-files")
@@ -67,8 +68,7 @@ def test_a_file_is_restored_and_its_versions_are_managed(page, node, s3):
     expect(page.get_by_text("1 file restored")).to_be_visible()
     assert content() == b"the final"
     page.goto(f"{url}/files?at={quote(NAME[: NAME.rfind('/') + 1])}")
-    press(page, "Actions")
-    press(page, "Version history")
+    from_entry_menu(page, NAME.removeprefix("docs/"), "Version history")
     expect(page.get_by_role("dialog").get_by_role("listitem")).to_have_count(2)
     page.goto(f"{url}/deleted")
 
