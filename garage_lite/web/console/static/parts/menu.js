@@ -32,7 +32,7 @@ export function Menu() {
 }
 
 /** Return the top left corner of a menu that is beside its anchor and inside the window. */
-export function menuPosition(anchor, menu, room) {
+function menuPosition(anchor, menu, room) {
   const inside = (start, size, end) =>
     Math.max(MARGIN_PIXELS, Math.min(start, end - size - MARGIN_PIXELS));
   const fitsRight = anchor.left + menu.width + MARGIN_PIXELS <= room.width;

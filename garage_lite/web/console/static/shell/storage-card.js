@@ -10,7 +10,7 @@ import { html } from "../view.js";
 const SECONDS = 30;
 
 /** Return {text, isGood} for a response of GetBackupStatus. */
-export function backupSummary({ lastGood, destinations, inNoBackup }) {
+function backupSummary({ lastGood, destinations, inNoBackup }) {
   if (!lastGood) return { text: t("shell.card_no_backup"), isGood: false };
   const when = relative(-lastGood.ageSeconds);
   if (inNoBackup.length) return { text: t("shell.card_partly", { when }), isGood: false };
@@ -40,6 +40,7 @@ export function StorageCard({ space }) {
 function FreeSpace({ free, usedShare }) {
   const kind = usedShare >= 0.95 ? "bad" : usedShare >= 0.85 ? "warn" : "";
   const label = t("shell.card_used", { share: percent(usedShare) });
-  return html`<${ProgressBar} value=${usedShare} kind=${kind} label=${label} />
+  return html`<span aria-hidden="true" title=${label}>
+      <${ProgressBar} value=${usedShare} kind=${kind} label=${label} /></span>
     <span class="soft">${t("shell.card_free", { size: bytes(free) })}</span>`;
 }

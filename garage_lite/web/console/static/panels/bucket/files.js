@@ -12,6 +12,8 @@
 //   isCovered           whether a dialog or the viewer is open
 import { useJobEnd } from "../../folder-jobs.js";
 import { lazy, withTexts } from "../../parts/lazy.js";
+import { Title } from "../../parts/title.js";
+import { t } from "../../texts.js";
 import { mayWrite } from "../../user.js";
 import { html, useLayoutEffect, useState } from "../../view.js";
 import { useActions, useArchive } from "./browser/actions.js";
@@ -94,7 +96,8 @@ export function Tab({ bucket, query, reload }) {
   useListKeys({ ...listing, scope: at, runCommand: (...how) => runCommand(files, ...how) });
 
   const error = html`<${ListingError} ...${{ bucket, at }} list=${folder} reloadBucket=${reload} />`;
-  if (isLost(bucket, at, folder.error)) return error;
+  if (isLost(bucket, at, folder.error))
+    return html`<div class="stack"><${Title}>${t("shell.buckets")}<//>${error}</div>`;
   // The path is a target for dragged entries, so it returns while they are dragged.
   const showsSelection = selection.count > 0 && !isDragging;
   const inDialog = {

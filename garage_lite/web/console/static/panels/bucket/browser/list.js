@@ -20,7 +20,7 @@ export function List({ files }) {
     <thead><tr>
       <td class="kind-cell"><${AllBox} selection=${files.selection} /></td>
       <${Heading} files=${files} sort="name" style="name-head" />
-      <th class="sharing-cell"><span class="hidden-text">${t("browser.sharing")}</span></th>
+      <th scope="col" class="sharing-cell"><span class="hidden-text">${t("browser.sharing")}</span></th>
       <${Heading} files=${files} sort="modified" style="date-cell" />
       <${Heading} files=${files} sort="size" style="size-cell" />
       <td class="actions-cell"></td></tr></thead>
@@ -31,7 +31,7 @@ function Heading({ files: { order, setOrder }, sort, style }) {
   const isCurrent = order.sort === sort;
   const direction = order.descending ? "descending" : "ascending";
   const descending = isCurrent ? !order.descending : sort !== "name";
-  return html`<th class=${style} aria-sort=${isCurrent ? direction : null}>
+  return html`<th scope="col" class=${style} aria-sort=${isCurrent ? direction : null}>
     <button class="sort" onClick=${() => setOrder({ sort, descending })}>${t(`files.${sort}`)}</button></th>`;
 }
 
