@@ -19,6 +19,7 @@ from tests.cluster.shared_clock import SharedClock
 from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.backup_pages import SLOW, press, running_box
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, confirm, opened, picture
+from tests.e2e.files_page import from_header_menu
 from tests.privileged.host import SimDisk
 from tests.support.waiting import until
 from tests.web.console.visitor import Visitor, with_space
@@ -133,7 +134,9 @@ def fill_the_disk(home, disk):
     other = page.context.new_page()
     other.goto(page.url)
     other.get_by_test_id("files").set_input_files(late)
-    expect(other.get_by_text("The disk is full. Files > Space used").first).to_be_visible(**SLOW)
+    expect(other.get_by_text("The disk is full. All files > Space used").first).to_be_visible(
+        **SLOW
+    )
     other.close()
     usage = "Files take 10.5 MB, the bin 100 kB, and old versions 390 MB."
     home.follow_remedies("full-disk", "is full", usage)
@@ -200,7 +203,7 @@ def try_the_settings(home):
     agree(page)
     expect(page.get_by_text("1 file uploaded")).to_be_visible()
     home.files["files", "a (2).bin"] = file["buffer"]
-    press(page, "Go back in time")
+    from_header_menu(page, "Go back in time")
     agree(page)
     pressed = press_everything(page, f"{url}/deleted")
     for name in ("general", "protection", "advanced"):

@@ -8,6 +8,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, opened, picture
+from tests.e2e.files_page import from_entry_menu, toast
 from tests.web.console.visitor import boto_for, new_member, with_space
 
 
@@ -106,7 +107,7 @@ def test_the_address_for_apps_in_french(browser, node):
 
 
 def test_system_files_are_hidden_and_go_with_their_folder(page, node):
-    (mac, bucket), dialog = with_space(node, "mac"), page.get_by_role("dialog")
+    mac, bucket = with_space(node, "mac")
     keys = [".DS_Store", "Docs/._note.txt", "Docs/note.txt", "Only/Thumbs.db"]
     for key in keys:
         mac.ask("PUT", f"/api/objects/{bucket}/content", b"x", key=key)
@@ -117,8 +118,9 @@ def test_system_files_are_hidden_and_go_with_their_folder(page, node):
     def shows(place, *names):
         page.goto("about:blank")
         page.goto(f"{node.url}/#/buckets/{bucket}/{place}")
-        expect(page.locator("main .file")).to_contain_text(list(names))
-        expect(page.locator("main .file")).to_have_count(len(names))
+        rows = page.locator("main [data-key]")
+        expect(rows).to_contain_text(list(names))
+        expect(rows).to_have_count(len(names))
 
     shows("files?at=Only/")
     expect(page.get_by_text("only hidden files")).to_be_visible()
@@ -128,8 +130,7 @@ def test_system_files_are_hidden_and_go_with_their_folder(page, node):
     shows("files", "Docs", "Only")
     page.get_by_role("checkbox", name="Select all").check()
     page.get_by_role("button", name="Delete", exact=True).click()
-    dialog.get_by_role("button", name="Delete").click()
-    expect(dialog).to_have_count(0)
+    expect(toast(page, "moved to the bin")).to_be_visible()
     with closing(boto_for(node, mac.ask("POST", "/api/drives", {"name": "Mac"}))) as s3:
         assert s3.list_objects_v2(Bucket="mac-private")["KeyCount"] == 1
         shows("deleted?search=Thumbs.db", "Thumbs.db")
@@ -173,8 +174,7 @@ def test_the_history_hides_only_the_empty_start_of_a_file(page, node):
                 win.ask("PUT", f"{path}/content", bytes(int(step)), key=key)
         page.goto("about:blank")
         page.goto(f"{node.url}/#/buckets/{bucket}/files?at={number}/")
-        page.get_by_role("row").get_by_role("button", name="Actions").click()
-        dialog.get_by_role("button", name="Version history").click()
+        from_entry_menu(page, f"file{number}", "Version history")
         lines, wanted = dialog.locator("li p"), [TEXTS.get(each, each) for each in shown[::-1]]
         expect(lines.first).to_be_visible()
         if len(steps) > 50:

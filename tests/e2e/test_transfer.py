@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NARROW, check_accessible, check_fits, in_french, picture
 from tests.e2e.client import Client
+from tests.e2e.files_page import from_header_menu
 from tests.support.process import Key, NodeProcess
 
 MARKUP = "<b>bold</b>"
@@ -85,8 +86,8 @@ def test_an_import(watched, node, other):
 def test_the_compatibility_settings(page, node):
     node.cli("bucket", "create", "moved")
     page.goto(f"{node.url}/#/buckets")
-    page.get_by_role("link", name="moved").click()
-    page.get_by_role("main").get_by_role("link", name="Settings").click()
+    page.get_by_role("main").get_by_role("link", name="moved").click()
+    from_header_menu(page, "Bucket settings")
     page.get_by_role("main").get_by_role("link", name="Applications").click()
     for label in ("Ignore leading slashes", "Apply the policy only"):
         with page.expect_response("**/v2/UpdateBucket*"):

@@ -6,6 +6,7 @@ from playwright.sync_api import Browser, expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.files_page import from_header_menu
 from tests.e2e.wizard_pages import ICON, box, log_in, open_options, see
 
 __all__ = ["box"]
@@ -191,7 +192,7 @@ def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: A
         expect(page.get_by_text("with a host name that").locator("visible=true")).to_have_count(1)
         page.get_by_role("button", name="Finish").click()
         page.get_by_role("link", name="Open the console").click()
-        page.get_by_role("link", name="Bucket settings").click()
+        from_header_menu(page, "Bucket settings")
         page.get_by_role("link", name="Website", exact=True).click()
         expect(page.get_by_label("Cache time")).to_have_value("10")
         expect(page.get_by_text("There is no index.html in this bucket")).to_be_visible()
@@ -200,7 +201,7 @@ def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: A
         first.write_text("<h1>Our garden</h1>")
         page.get_by_test_id("files").set_input_files(first)
         expect(page.get_by_text("1 file uploaded")).to_be_visible()
-        page.get_by_role("link", name="Bucket settings").click()
+        from_header_menu(page, "Bucket settings")
         page.get_by_role("link", name="Website", exact=True).click()
         page.get_by_role("button", name="Serve it at").click()
         expect(page.get_by_text("There is no index.html")).to_have_count(0)
