@@ -10,6 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, check_fits, opened, picture
+from tests.e2e.files_page import navigation
 from tests.support.waiting import until
 from tests.web.console.visitor import PASSWORD, new_member
 
@@ -93,7 +94,9 @@ def test_the_navigation_keeps_clear_of_a_phones_edges(page, node):
         "Emulation.setSafeAreaInsetsOverride", {"insets": insets}
     )
     page.goto(f"{node.url}/#/buckets")
-    for part in (page.locator(".side ul"), page.get_by_role("heading", level=1)):
+    items = navigation(page).get_by_role("link").or_(navigation(page).get_by_role("button"))
+    expect(items.last).to_have_accessible_name("More")
+    for part in (*items.all(), page.get_by_role("heading", level=1)):
         box = part.bounding_box()
         assert box["x"] >= 50 and box["x"] + box["width"] <= 750 and box["y"] + box["height"] <= 360
     check_fits(page)

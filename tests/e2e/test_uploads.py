@@ -318,7 +318,8 @@ def test_an_unreadable_folder_fails_alone(f):
         entry("gone", { isFile: true, file: refuse }),
         entry("fine", { isFile: true, file: (give) => give(new File(["1"], "fine")) }),
       ];
-      const event = Object.assign(new Event("drop"), { dataTransfer: { items } });
+      const dataTransfer = { items, types: ["Files"] };
+      const event = Object.assign(new Event("drop"), { dataTransfer });
       document.querySelector(".drop").dispatchEvent(event);
     }""")
     uploaded, _, failed = f.report()
