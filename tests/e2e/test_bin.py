@@ -11,6 +11,7 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import PASSWORD as OWNER_PASSWORD
 from tests.e2e.browser import WIDE, check_accessible, check_fits, opened, picture, prefer_lists
 from tests.e2e.client import Client
+from tests.e2e.files_page import entry_names, from_header_menu, sort_by
 from tests.web.console.old_uploads import BackdatingNode
 from tests.web.console.visitor import PASSWORD, boto_for, new_member, with_space
 
@@ -53,6 +54,7 @@ def box(page, name):
 
 
 def delete_selection(page):
+    """Delete more files than go to the bin without a question."""
     press(page.locator(".chosen"), "Delete")
     press(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_role("dialog")).to_have_count(0)
@@ -86,7 +88,7 @@ def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
     status, names = page.locator(".chosen [role=status]"), page.locator(".versions strong")
     select_ranges(page, status)
     box(page, "1.jpg").click()
-    delete_selection(page)
+    press(page.locator(".chosen"), "Delete")
 
     expect(box(page, "1.jpg")).to_have_count(0)
     box(page, "all").check()
@@ -122,11 +124,11 @@ def test_a_large_folder_is_selected_deleted_and_restored(page, node, client):
     assert current(client, at) == keys[1:]
 
     page.goto(f"{url}/files?at=Trip/")
-    page.get_by_label("Sort order").select_option("name_descending")
+    sort_by(page, "Z to A")
     expect(page.locator(".name-cell").first).to_have_text("260.jpg")
     press(page, "Grid")
     page.reload()
-    expect(page.locator(".tiles > li").first).to_contain_text("260.jpg")
+    expect(page.locator(".wall > li").first).to_contain_text("260.jpg")
     box(page, "259.jpg").click()
     box(page, "257.jpg").click(modifiers=["Shift"])
     page.keyboard.press("Shift+ArrowRight")
@@ -189,7 +191,7 @@ def test_a_member_searches_everything_and_restores_without_quota(page, node, cli
     expect(page.locator(".found a")).to_have_text(["Été", keys[0], keys[3]])
     look(page, "search-all")
     page.get_by_role("link", name=keys[3]).click()
-    expect(page.locator(".tiles > li")).to_have_text(["été 2.jpg"])
+    expect(entry_names(page)).to_have_text(["été 2.jpg"])
     page.go_back()
     expect(page.locator(".found a")).to_have_count(3)
 
@@ -197,7 +199,7 @@ def test_a_member_searches_everything_and_restores_without_quota(page, node, cli
     quotas = {"quotas": {"maxSize": 1, "maxObjects": 1}}
     client.ask("POST", "/v2/UpdateBucket", quotas, id=at.rpartition("/")[2])
     page.goto(f"{url}/files")
-    page.get_by_role("link", name="Deleted files").click()
+    from_header_menu(page, "Deleted from this folder")
     expect(page.locator(".versions > li")).to_have_count(2)
     press(page.locator(".versions > li", has_text="Ann/"), "Version history")
     expect(page.get_by_role("dialog").get_by_role("button")).to_have_text(["Restore", "Close"])
@@ -235,7 +237,7 @@ def test_free_space_deletes_old_uploads_and_offers_only_what_exists(browser, tmp
 
         page.goto(f"{node.url}/#/buckets/space")
         row, dialog = (
-            page.get_by_role("listitem").filter(has_text="nextcloud"),
+            page.locator("main li", has_text="nextcloud"),
             page.locator("dialog"),
         )
         expect(row).to_contain_text("take 350 kB. Of these, 2 (300 kB) have received nothing")

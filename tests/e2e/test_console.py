@@ -10,6 +10,7 @@ from playwright.sync_api import Page, expect
 from tests.e2e.browser import AXE, NARROW, PASSWORD, WIDE, Watched, check_fits, confirm, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import from_header_menu, navigation
 
 HOSTILE = [
     '<img src=x onerror="alert(1)">',
@@ -19,7 +20,7 @@ HOSTILE = [
     "\u202egnp.exe",
     "' onmouseover=alert(1) x='",
 ]
-FILES_BYTES = 60_000
+FILES_BYTES = 100_000
 
 pytestmark = pytest.mark.timeout(600)
 """The first test of a file starts a node and a browser, which is slow on a busy machine."""
@@ -118,7 +119,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="New bucket").click()
     page.get_by_label("Name").fill("my-site")
     page.get_by_role("button", name="Create").click()
-    page.get_by_role("link", name="Bucket settings").click()
+    from_header_menu(page, "Bucket settings")
     tabs = page.get_by_role("navigation", name="my-site")
     tabs.get_by_role("link", name="Access").click()
     page.get_by_role("button", name="New key for this bucket").click()
@@ -169,7 +170,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="Delete this bucket").click()
     page.get_by_label("to confirm").fill("my-site")
     confirm(page.get_by_role("dialog"), "Delete")
-    expect(page.get_by_role("heading", name="Files", exact=True)).to_be_visible()
+    expect(page.get_by_role("heading", name="All files", exact=True)).to_be_visible()
     expect(page.get_by_role("link", name="my-site")).to_have_count(0)
 
 
@@ -212,7 +213,7 @@ def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
     skip.focus()
     page.keyboard.press("Enter")
     expect(page.locator("main")).to_be_focused()
-    page.get_by_role("navigation", name="Main").get_by_role("link", name="Files").focus()
+    navigation(page).get_by_role("link", name="All files").focus()
     page.keyboard.press("Enter")
     button = page.get_by_role("button", name="New bucket")
     expect(button).to_be_visible()

@@ -13,6 +13,7 @@ from playwright.sync_api import Locator, Page, Route, expect
 from tests.e2e.browser import NARROW, check_accessible, check_fits, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import go_to
 
 COUNT = 1001
 PEOPLE = 120
@@ -82,11 +83,11 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
     expect(page.locator(".health h3")).to_contain_text("/mnt/new")
     assert len(held) == 1, "unanswered requests do not pile up"
     with page.expect_event("requestfailed", lambda request: "Statistics" in request.url):
-        page.get_by_role("link", name="People").click()
+        go_to(page, "People")
 
     error = {"code": "InternalError", "message": "The counters are damaged."}
     page.route(STATISTICS, lambda route: route.fulfill(status=500, json=error))
-    page.get_by_role("link", name="Overview").click()
+    go_to(page, "Overview")
     expect(page.get_by_role("alert")).to_contain_text(error["message"])
     expect(page.locator(".health h3")).to_contain_text("/mnt/new")
 
@@ -131,9 +132,9 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     sent = requests_of(page)
     page.goto(f"{node.url}/#/buckets")
     expect(page.get_by_text("100 of 1,001 shown")).to_be_visible()
-    banners = ("ListClusterTroubles", "GetBackupStatus", "/api/mass-changes")
-    warnings = [url for url in sent if url.endswith(banners)]
-    assert len(warnings) == len(set(warnings)) and len(sent) - len(warnings) <= 3, sent
+    of_shell = ("ListClusterTroubles", "GetBackupStatus", "/api/mass-changes", "/api/places")
+    by_shell = [url for url in sent if url.endswith(of_shell)]
+    assert len(by_shell) == len(set(by_shell)) and len(sent) - len(by_shell) <= 3, sent
     check_fits(page)
     for _ in range(10):
         page.locator("button", has_text="Show more").click()
@@ -146,7 +147,7 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
     assert sum("/sorted" in url for url in sent) == 1, "only the large bucket has its own request"
     page.get_by_label("Search all files").fill(last.bucket)
     expect(page.get_by_text("No matching files")).to_be_visible()
-    page.get_by_role("link", name=last.bucket).click()
+    page.get_by_role("main").get_by_role("link", name=last.bucket).click()
     expect(page.locator("h1")).to_have_text(last.bucket)
 
 
@@ -186,7 +187,7 @@ def test_the_last_person_gets_the_last_bucket(page, node, last):
     page.get_by_role("button", name="Give access").click()
     choose(page.get_by_role("dialog"), "Bucket", last.bucket)
     page.get_by_role("button", name="Save").click()
-    expect(page.get_by_role("link", name=last.bucket)).to_be_visible()
+    expect(page.get_by_role("main").get_by_role("link", name=last.bucket)).to_be_visible()
 
 
 def test_the_last_bucket_can_be_mirrored(page, node, last):

@@ -62,22 +62,68 @@ def check(page):
     assert not re.findall(".{0,40}bucket.{0,40}", page.evaluate(_READABLE), re.I), page.url
 
 
+def linked_routes(page):
+    return {*page.locator("a[href^='#/']").evaluate_all("all => all.map((a) => a.hash)")}
+
+
+def close(page):
+    page.keyboard.press("Escape")
+    expect(page.locator("dialog")).to_have_count(0)
+
+
+def read_and_leave(page):
+    """Check what a click has opened or done, and take it back. Return the number of dialogs."""
+    check(page)
+    dialogs = page.locator("dialog:not(.menu)").count()
+    close(page)
+    if page.locator(".toast-undo").count():
+        page.locator(".toast-undo").click()
+        check(page)
+    return dialogs
+
+
+def try_button(page, button, tried):
+    """Press a button, and the items of its menu that are not in `tried`.
+
+    Return the number of dialogs that opened, and the routes in the menu.
+    """
+    has_menu = button.get_attribute("aria-haspopup") == "menu"
+    button.click()
+    if not has_menu:
+        return read_and_leave(page), set()
+    expect(page.get_by_role("menu")).to_be_visible()
+    check(page)
+    items = page.locator("button[role=menuitem]:visible")
+    names, routes, dialogs = items.all_inner_texts(), linked_routes(page), 0
+    close(page)
+    for name in [each for each in names if each not in tried]:
+        tried.add(name)
+        button.click()
+        items.get_by_text(name, exact=True).click()
+        dialogs += read_and_leave(page)
+    return dialogs, routes
+
+
 def test_every_linked_screen_and_its_dialogs(own, node):
     routes, dialogs = ["#/buckets"], 0
+    buttons = own.locator("main :is(button:enabled, [role=button]):not(form *, dialog *):visible")
     for route in routes:
         own.goto(f"{node.url}/{route}")
         check(own)
-        links = own.locator("a[href^='#/']").evaluate_all("all => all.map((a) => a.hash)")
-        routes += sorted({*links} - {*routes})
-        buttons = own.locator("main button:not(form *, dialog *):enabled")
-        for button in [] if own.locator("dialog").count() else buttons.element_handles():
-            if button.is_visible():
-                button.click()
-                check(own)
-                dialogs += own.locator("dialog").count()
-                own.keyboard.press("Escape")
-                expect(own.locator("dialog")).to_have_count(0)
+        links, tried, index = linked_routes(own), set(), 0
+        # A button may redraw the page, so the next one is looked up afterwards.
+        while not own.locator("dialog").count() and index < buttons.count():
+            opened_dialogs, in_menu = try_button(own, buttons.nth(index), tried)
+            dialogs, links, index = dialogs + opened_dialogs, links | in_menu, index + 1
+        routes += sorted(links - {*routes})
     assert len(routes) >= 14 and dialogs >= 14, (routes, dialogs)
+
+
+def test_the_menu_of_the_navigation(own, node):
+    own.goto(f"{node.url}/#/buckets")
+    own.locator(".side-more").click()
+    expect(own.get_by_role("menu")).to_be_visible()
+    read_and_leave(own)
 
 
 def test_every_text_and_server_message(own, language):

@@ -11,6 +11,7 @@ from garage_lite.core.store.own_copy import NOT_HERE
 from tests.cluster.offline import claim, wait_for_complete_copy
 from tests.cluster.processes import process_cluster
 from tests.e2e.browser import check_accessible, check_fits, opened, picture
+from tests.e2e.files_page import go_to, header, menu_items, open_entry_menu
 from tests.e2e.photos import noisy
 from tests.web.console.visitor import PASSWORD
 
@@ -28,6 +29,15 @@ def store_files(page, owner):
     image, of = noisy(page, 160, 120), {"key": "garden.jpg", "content": stored}
     made = owner.ask("PUT", f"{path}/thumbnail", image, width=1600, height=1200, **of)
     return path, made["thumbnail"]["id"], image
+
+
+def check_menus_change_nothing(page):
+    open_entry_menu(page, "notes.txt")
+    expect(menu_items(page)).to_have_text(["Select", "Download"])
+    page.keyboard.press("Escape")
+    header(page).get_by_role("button", name="More options").click()
+    expect(menu_items(page)).to_have_text(["Sort order", "Select all", "Download all"])
+    page.keyboard.press("Escape")
 
 
 def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, monkeypatch) -> None:
@@ -58,23 +68,25 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
         watched.check()
         watched.errors, watched.tolerated, writes = [], [], []
         page.on("request", lambda sent: sent.method == "PUT" and writes.append(sent.url))
-        page.get_by_role("link", name="Files", exact=True).click()
-        expect(page.get_by_role("link", name="family")).to_be_visible()
+        go_to(page, "All files")
+        expect(page.get_by_role("main").get_by_role("link", name="family")).to_be_visible()
         expect(page.get_by_role("button", name="bucket")).to_have_count(0)
-        page.get_by_role("link", name="family").click()
+        page.get_by_role("main").get_by_role("link", name="family").click()
         page.get_by_text("notes.txt").click()
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("Water the plants")
         with page.expect_download() as download:
             dialog.get_by_role("link", name="Download").click()
         assert download.value.path().read_bytes() == b"Water the plants"
-        for name in ("Upload", "New folder", "Share", "Delete"):
+        for name in ("Add", "Upload", "New folder", "Share", "Delete"):
             expect(page.get_by_role("button", name=name)).to_have_count(0)
         dialog.get_by_role("button", name="Close").click()
+        check_menus_change_nothing(page)
         check_accessible(page)
         check_fits(page)
         picture(page, "offline-files")
-        page.get_by_role("button", name="Grid").click()
+        for view in ("List", "Grid"):
+            header(page).get_by_role("button", name=view, exact=True).click()
         page.get_by_text("beach.jpg").click()
         page.wait_for_function("() => document.querySelector('img.pswp__img')?.naturalWidth > 0")
         expect(page.get_by_role("button", name="Share")).to_have_count(0)
@@ -96,4 +108,5 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
             node.thaw()
         expect(page.locator(".banner", has_text="backup")).to_be_visible(timeout=90_000)
         expect(banner).to_have_count(0)
-        expect(page.get_by_role("button", name="New folder")).to_be_visible()
+        header(page).get_by_role("button", name="Add", exact=True).click()
+        expect(page.get_by_role("menuitem", name="New folder")).to_be_visible()

@@ -11,6 +11,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser import NAME, check_accessible, check_fits, confirm, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import choose
 from tests.e2e.photos import Traffic, noisy, video, with_exif
 from tests.support import process
 from tests.support.thumbnail_service import SOCKET_VARIABLE, run_libvips, stand_in
@@ -22,6 +23,8 @@ PHONE = {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touc
 SIDEWAYS = {"width": 844, "height": 390}
 IMAGES = ("thumbnail?", "thumbnail=", "content=")
 """Parts of the URLs of thumbnails and originals."""
+TILES = ":is(.tiles, .wall, .folder-tiles) > li"
+"""The tiles of a link's page, and those of the console."""
 SHOWN = '.pswp__item[aria-hidden="false"]'
 HEIC = b"\0\0\0\x0cftypheic".ljust(40_000, b"\0")
 CORNERS = """(image) => {
@@ -34,7 +37,7 @@ CORNERS = """(image) => {
     return green > 12 ? "-" : red > 240 ? "r" : blue > 240 ? "b" : "-";
   }).join("");
 }"""
-SCREEN_IS_DRAWN = """() => [...document.querySelectorAll(".tiles > li")]
+SCREEN_IS_DRAWN = f"""() => [...document.querySelectorAll("{TILES}")]
   .filter((tile) => tile.getBoundingClientRect().top < innerHeight + 90)
   .every((tile) => tile.querySelector(".drawn")) && document.querySelector(".drawn")"""
 
@@ -95,7 +98,8 @@ def holds(page, script):
 
 
 def tile(page, name):
-    return page.locator(".tiles .file").filter(has=page.get_by_text(name, exact=True))
+    links = page.locator(f"{TILES} :is(.file, .entry-link)")
+    return links.filter(has=page.get_by_text(name, exact=True))
 
 
 def shown(page, name):
@@ -139,7 +143,7 @@ def test_the_viewer_on_a_phone(browser, album, place):
         album.put({"1.jpg": photo, "2.jpg": with_exif(photo, b"", 6), "._1.jpg": b"attributes"})
         album.put({"3 <b>.HEIC": HEIC, "notes.txt": b"text", "more/a": b"1"})
         album.show(page, place)
-        expect(page.locator(".tiles > li")).to_have_count(5)
+        expect(page.locator(TILES)).to_have_count(5)
         check_fits(page)
         check_accessible(page)
         picture(page, f"photos-{place}-phone", full_page=False)
@@ -171,7 +175,7 @@ def test_the_viewer_on_a_phone(browser, album, place):
         assert download.value.path().read_bytes() == HEIC
         page.evaluate("history.back()")
         expect(page.get_by_role("dialog")).to_have_count(0)
-        expect(page.locator(".tiles > li")).to_have_count(5)
+        expect(page.locator(TILES)).to_have_count(5)
         picture(page, f"photos-{place}-sideways", full_page=False)
 
 
@@ -210,7 +214,7 @@ def test_keys_zoom_video_and_the_next_page(browser, album, place):
         assert download.value.suggested_filename == "202.jpg"
         page.keyboard.press("Escape")
         expect(page.get_by_role("dialog")).to_have_count(0)
-        expect(page.locator(".tiles > li")).to_have_count(205)
+        expect(page.locator(TILES)).to_have_count(205)
 
 
 def test_an_upload_makes_upright_thumbnails(page, album, tmp_path):
@@ -244,7 +248,7 @@ def test_an_upload_does_not_depend_on_its_thumbnail(watched, album, tmp_path):
     page.route("**/thumbnail?*", lambda route: held.append(route))
     album.open(page)
     album.upload(page, dict.fromkeys(["1.jpg", "2.jpg"], noisy(page, 800, 600)), tmp_path)
-    expect(page.locator(".tiles > li")).to_have_count(2)
+    expect(page.locator(TILES)).to_have_count(2)
     wait(page, lambda: len(held) == 2)
     for route in held:
         route.fulfill(status=409, json={"code": "NotAllowedHere", "message": "older node"})
@@ -345,8 +349,6 @@ def test_sharing_a_folder_makes_its_thumbnails(browser, album, device):
         )
         album.put({"5.heic": HEIC})
         album.open(page, "list")
-        if device is PHONE:
-            page.get_by_role("button", name="More options", exact=True).click()
         page.get_by_role("button", name="Share", exact=True).click()
         page.get_by_role("button", name="Create link").click()
         dialog = page.get_by_role("dialog")
@@ -435,7 +437,7 @@ def test_transparent_images_have_a_light_background(browser, album, place):
         expect(own).to_have_css("background-color", "rgb(204, 204, 204)")
         assert made.evaluate(corner) == pytest.approx([204, 204, 204, 255], abs=4)
         picture(page, f"transparent-{place}-grid", full_page=False)
-        own.click()
+        tile(page, "1.png").click()
         for name in ("1.png", "2.png"):
             expect(shown(page, name)).to_have_css("background-color", "rgb(204, 204, 204)")
             page.keyboard.press("ArrowRight")
@@ -470,7 +472,7 @@ def test_the_viewer_says_why_a_photo_is_missing(browser, album, place):
 def test_the_viewer_continues_after_its_dialogs(page, album):
     def delete(answer="Delete"):
         page.locator(".pswp").get_by_role("button", name="Actions").click()
-        page.locator("dialog .entry-menu").get_by_role("button", name="Delete").click()
+        choose(page, "Delete")
         confirm(page.locator("dialog form"), answer)
 
     album.put(dict.fromkeys(["1.jpg", "2.jpg", "10.jpg"], noisy(page, 120, 90)))
@@ -486,7 +488,7 @@ def test_the_viewer_continues_after_its_dialogs(page, album):
         expect(page.locator(".pswp__counter")).to_have_text(count)
     picture(page, "viewer-after-delete", full_page=False)
     delete()
-    expect(page.locator(".tiles > li")).to_have_count(0)
+    expect(page.locator(TILES)).to_have_count(0)
     expect(page.get_by_role("dialog")).to_have_count(0)
 
 
