@@ -99,7 +99,7 @@ def damage_and_unplug(page, box, machine):
 
 def restore_the_deleted_file(page):
     from_menu(page, "Restore files")
-    page.get_by_role("link", name="photos").click()
+    page.get_by_role("main").get_by_role("link", name="photos").click()
     expect(page.get_by_text("This backup has nothing here.")).to_be_visible()
     page.get_by_label("Backup", exact=True).select_option(index=1)
     press(page, "Restore cat")
@@ -275,7 +275,8 @@ def test_a_new_box_is_restored_without_scripts(browser, old, new):
         log_in(page, box, NEW_PASSWORD)
         expect(page.get_by_role("alert")).to_be_visible()
         log_in(page, box, PASSWORD)
-        expect(page.get_by_role("link", name="Overview")).to_be_visible()
+        open_overview(page)
+        expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
     assert download(box, old.key) == CONTENT
 
 
@@ -336,7 +337,8 @@ def test_bad_backups_and_power_cuts(browser, old, new):
         box.start()  # The data is whole, so this start finishes the restore.
         wait_for_node(box)
         log_in(page, box, NEW_PASSWORD)
-        expect(page.get_by_role("link", name="Overview")).to_be_visible()
+        open_overview(page)
+        expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
     assert download(box, old.key) == CONTENT
 
 

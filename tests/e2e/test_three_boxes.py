@@ -32,6 +32,7 @@ from tests.e2e.default_boxes import (
     type_into,
     upload_in_browser,
 )
+from tests.e2e.files_page import from_header_menu, header, select, toast
 from tests.support.requirements import require_programs
 
 SPARE_NAME = "garage-4.local"
@@ -142,17 +143,16 @@ def check_versioning(page: Page) -> None:
 
 def delete(page: Page, name: str) -> None:
     open_bucket(page, "files")
-    page.get_by_role("checkbox", name=t("files.choose", name=name)).check()
-    press(page.locator(".chosen"), "delete")
-    press(page.get_by_role("dialog"), "delete")
-    see_closed(page.get_by_role("dialog"))
+    select(page, name)
+    press(header(page), "delete")
+    expect(toast(page, t("folders.binned_one", name=name))).to_be_visible(timeout=SLOW_MS)
     expect(page.get_by_role("button", name=name, exact=True)).to_have_count(0)
 
 
 def restore(page: Page, name: str) -> None:
     open_bucket(page, "files")
-    page.get_by_role("link", name=t("versions.deleted")).click()
-    expect(page.get_by_text(name)).to_be_visible()
+    from_header_menu(page, t("browser.deleted_here"))
+    expect(page.get_by_role("list", name=t("versions.deleted"))).to_contain_text(name)
     press(page, "versions.restore")
     expect(
         page.get_by_text(t("folders.restore_done", n=1, size="").partition("(")[0])
