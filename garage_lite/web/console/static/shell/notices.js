@@ -15,7 +15,7 @@ import { Notice } from "../parts/status.js";
 import { to } from "../router.js";
 import { t } from "../texts.js";
 import { offlineState, user } from "../user.js";
-import { html, useRef, useState } from "../view.js";
+import { html, useEffect, useRef, useState } from "../view.js";
 
 const OfflineBanner = lazy(() => withTexts(import("../parts/offline.js")), "OfflineBanner");
 const MassChanges = lazy(
@@ -27,17 +27,19 @@ const SECONDS = 30;
 const DISMISSED = "no backup dismissed";
 
 /** `isTop` says that the page is the list of all files, or the top folder of a bucket. */
-export function Notices({ isFiles, isTop }) {
+export function Notices({ isFiles, isTop, backup }) {
   const [pageWarning, setPageWarning] = useState(null);
   useEvent("page-warning", ({ detail }) => setPageWarning(detail));
+  const missingBackup = useBackupReminder(backup);
+  // That is no news, so it leaves the room to the files in a folder.
+  const reminder = isTop && missingBackup;
   if (user.offline) return html`<${OfflineBanner} ...${offlineState()} />`;
-  return isFiles && html`<${FileNotices} pageWarning=${pageWarning} isTop=${isTop} />`;
+  return isFiles && html`<${FileNotices} pageWarning=${pageWarning} reminder=${reminder} />`;
 }
 
-function FileNotices({ pageWarning, isTop }) {
+function FileNotices({ pageWarning, reminder }) {
   const changes = useQuery((signal) => request("/api/mass-changes", { signal }), [], SECONDS);
   const problem = useQuery(fetchProblem, [], SECONDS);
-  const backup = useQuery(fetchBackupWarning, [], SECONDS);
   const alerts = changes.data ?? [];
   const alertsError = changes.error?.status === 500 ? changes.error : null;
   const hasAlerts = alerts.length > 0 || Boolean(alertsError);
@@ -48,12 +50,6 @@ function FileNotices({ pageWarning, isTop }) {
   const warning = pageWarning ?? problem.data;
   const isAlertUrgent = Boolean(alertsError) || alerts.some(({ isBack }) => !isBack);
   const showsAlert = isAlertUrgent || (hasAlerts && !warning);
-  const dismiss = () => {
-    localStorage.setItem(DISMISSED, "yes");
-    backup.reload();
-  };
-  // The missing backup is no news, so it leaves the room to the files in a folder.
-  const reminder = backup.data && isTop && { ...backup.data, dismiss };
   const shown = !showsAlert && (warning || reminder);
   return html`
     ${
@@ -83,11 +79,20 @@ async function fetchProblem(signal) {
   return kinds.includes("quota_full") && { text: "shell.quota", href: to("overview") };
 }
 
-async function fetchBackupWarning(signal) {
-  if (!user.administrator) return null;
-  const { lastGood, destinations } = await read("GetBackupStatus", {}, { signal });
-  const isBackedUp = lastGood && destinations.length > 0;
-  if (isBackedUp) localStorage.removeItem(DISMISSED);
-  if (isBackedUp || localStorage.getItem(DISMISSED)) return null;
-  return { text: lastGood ? "shell.backup_off" : "shell.no_backup", href: to("settings") };
+/** Return the warning about a missing backup. Dismissing it lasts until there has been one. */
+function useBackupReminder(backup) {
+  const [isDismissed, setDismissed] = useState(() => Boolean(localStorage.getItem(DISMISSED)));
+  const isBackedUp = Boolean(backup?.lastGood) && backup.destinations.length > 0;
+  useEffect(() => {
+    if (!isBackedUp) return;
+    localStorage.removeItem(DISMISSED);
+    setDismissed(false);
+  }, [isBackedUp]);
+  if (!backup || isBackedUp || isDismissed) return null;
+  const dismiss = () => {
+    localStorage.setItem(DISMISSED, "yes");
+    setDismissed(true);
+  };
+  const text = backup.lastGood ? "shell.backup_off" : "shell.no_backup";
+  return { text, href: to("settings"), dismiss };
 }

@@ -16,7 +16,7 @@ const LISTED = ["keys", "accounts", "settings"];
 const BUCKET_ID = /^[0-9a-f]{16,}$/;
 
 /** `panel` is the name of the open panel, and `parts` the rest of its route. */
-export function Sidebar({ panel, parts, query }) {
+export function Sidebar({ panel, parts, query, backup }) {
   const [page, tab] = panel === "buckets" ? parts : [];
   const openId = BUCKET_ID.test(page) ? page : undefined;
   const { places, hasMore, space } = usePlaces(openId, [panel, ...parts].join("/"));
@@ -56,7 +56,7 @@ export function Sidebar({ panel, parts, query }) {
         }
       </ul>
       ${listed.length > 0 && html`<ul class="panels sidebar-only">${listed.map(panelItem)}</ul>`}
-      <${StorageCard} space=${space} />
+      <${StorageCard} space=${space} status=${backup} />
       <${MoreButton} panel=${panel} />
     </nav>`;
 }

@@ -1,13 +1,10 @@
 // The card in the sidebar: an administrator's last backup and free space, or a member's quota.
-import { read, useQuery } from "../api.js";
 import { Icon } from "../parts/icon.js";
 import { ProgressBar } from "../parts/status.js";
 import { to } from "../router.js";
 import { bytes, percent, relative, t } from "../texts.js";
 import { user } from "../user.js";
 import { html } from "../view.js";
-
-const SECONDS = 30;
 
 /** Return {text, isGood} for a response of GetBackupStatus. */
 function backupSummary({ lastGood, destinations, inNoBackup }) {
@@ -20,12 +17,8 @@ function backupSummary({ lastGood, destinations, inNoBackup }) {
 }
 
 /** `space` is {free, usedShare}, or null if that is unknown or a member has no quota. */
-export function StorageCard({ space }) {
-  const asksBackup = user.administrator && !user.offline;
-  const fetchBackup = (signal) => asksBackup && read("GetBackupStatus", {}, { signal });
-  // After an error, the card makes no claim. Overview shows the error.
-  const { data, error } = useQuery(fetchBackup, [asksBackup], SECONDS);
-  const backup = data && !error && backupSummary(data);
+export function StorageCard({ space, status }) {
+  const backup = status && backupSummary(status);
   if (!backup && !space) return null;
   const address = user.administrator ? to("overview") : to("buckets", "space");
   return html`<a class="storage-card sidebar-only" href=${address}>

@@ -122,9 +122,12 @@ const Conflicts = ({ found, skip }) => html`<${Problems} ...${found} />
 function NameField({ name, isFile, focus }) {
   const input = useRef(null);
   useLayoutEffect(() => {
+    const field = input.current;
     const dot = isFile ? name.lastIndexOf(".") : -1;
-    input.current.value = name;
-    if (focus) input.current.setSelectionRange(0, dot > 0 ? dot : name.length);
+    field.value = name;
+    // WebKit puts the caret at the start when the dialog focuses the field, after the event.
+    const selectStem = () => field.setSelectionRange(0, dot > 0 ? dot : name.length);
+    if (focus) field.addEventListener("focus", () => queueMicrotask(selectStem), { once: true });
   }, []);
   return html`<${Field} label=${t("files.name")} name="name">${(attributes) => html`
     <input ...${attributes} ref=${input} autofocus=${focus} autocomplete="off" />`}<//>`;

@@ -1,5 +1,6 @@
 // The state of the backups in brief, for the overview. Its list of problems shows their errors.
 import { read, request, useQuery } from "../../../api.js";
+import { emit } from "../../../events.js";
 import { Job } from "../../../parts/job.js";
 import { Notice, Tag } from "../../../parts/status.js";
 import { to } from "../../../router.js";
@@ -8,7 +9,12 @@ import { html } from "../../../view.js";
 
 const NAMES_MAX = 20;
 
-export const fetchStatus = () => read("GetBackupStatus");
+/** Return the status, and pass it on to the sidebar. */
+export async function fetchStatus() {
+  const status = await read("GetBackupStatus");
+  emit("backup-status", status);
+  return status;
+}
 
 /** Return the state of this node's recovery kit: "current", "old" or "missing". */
 export async function kitState() {
