@@ -165,6 +165,7 @@ def test_every_original_comes_back(browser, tmp_path, boxes, days):
         limit = "bring them back until" if days == 1 else "may need a backup now"
         for text in ("-private/Papers”", "Laptop", limit):
             expect(banner).to_contain_text(text)
+        expect(page.get_by_role("heading", level=1)).to_be_visible()  # The alert may load first.
         look(page, f"accident-alert-{days}")
         picture(page, f"accident-alert-{days}-wide")
         press(page, "Undo")

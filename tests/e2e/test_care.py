@@ -15,6 +15,7 @@ from playwright.sync_api import Page, Route, expect
 from tests.e2e.browser import PASSWORD, Watched, check_accessible, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import go_to
 from tests.e2e.rescue import look
 
 pytestmark = pytest.mark.timeout(600)
@@ -215,7 +216,7 @@ def test_nodes_that_are_off_are_shown_even_without_a_quorum(
     page.route("**/v2/GetClusterStatistics", lambda route: route.fulfill(status=503, json=few))
     page.goto(f"{node.url}/#/overview")
     expect(page.get_by_text("Some files can’t be read or written right now")).to_be_visible()
-    page.get_by_role("link", name="Advanced").click()
+    go_to(page, "Advanced")
     expect(page.locator(".node-cards > li")).to_have_count(1)
 
 
