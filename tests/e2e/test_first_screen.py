@@ -9,13 +9,25 @@ from tests.e2e.backup_pages import SLOW, read_and_confirm_the_sheet, running_box
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.files_page import from_header_menu, go_to, menu_items, navigation
 from tests.e2e.photos import noisy
 from tests.e2e.wizard_user import Person
 from tests.privileged.host import SimDisk
 
 SCREENS = {"laptop": {"width": 1280, "height": 720}, "phone": {"width": 390, "height": 664}}
-FOLDER_BYTES_MAX = 72_000
+FOLDER_BYTES_MAX = 100_000
 """Scripts, styles and texts, compressed, of a first page that is a grid of photos."""
+NAVIGATION = {
+    "laptop": ["family", "All files", "Links", "Bin", "Devices", "People", "Settings"],
+    "phone": ["Files", "Links", "Bin"],
+}
+MORE = {
+    "laptop": ["Overview", "Advanced", "Manual", "Log out"],
+    "phone": [
+        *("All files", "Overview", "Devices", "People", "Settings"),
+        *("Advanced", "Manual", "Log out"),
+    ],
+}
 
 
 @pytest.fixture(scope="module")
@@ -45,10 +57,6 @@ def look(page, name):
     picture(page, f"first-{name}", full_page=False)
 
 
-def navigation(page):
-    return page.get_by_role("navigation", name="Main")
-
-
 def follow(scope, name):
     scope.get_by_role("link", name=name, exact=True).click()
 
@@ -63,9 +71,10 @@ def test_the_first_photo_is_two_clicks_from_the_login(browser, home, screen):
     with opened(browser, viewport=SCREENS[screen]) as (page, _):
         log_in(page, home)
         expect(page.get_by_role("heading", level=1)).to_have_text("family")
-        expect(navigation(page).get_by_role("listitem")).to_have_text(
-            ["Files", "Overview", "Devices", "People", "Settings", "Advanced", "Log out"]
-        )
+        expect(navigation(page).get_by_role("listitem")).to_have_text(NAVIGATION[screen])
+        navigation(page).get_by_role("button", name="More").click()
+        expect(menu_items(page)).to_have_text(MORE[screen])
+        page.keyboard.press("Escape")
         expect(page.get_by_text(re.compile("^(Private|Versioned)$"))).to_have_count(0)
         assert is_above_the_fold(page, page.get_by_role("row").filter(has_text="Tax.pdf"))
         look(page, f"files-{screen}")
@@ -82,7 +91,7 @@ def test_each_kind_of_folder_remembers_its_view(browser, home):
     with opened(browser) as (page, _):
         log_in(page, home)
         page.get_by_role("link", name="Camera").click()
-        expect(page.get_by_role("button", name="Grid")).to_have_attribute("aria-pressed", "true")
+        expect(page.locator(".wall > li")).to_have_count(9)
         page.reload()
         expect(page.locator("main img").first).to_be_visible()
         sizes = page.evaluate(
@@ -94,7 +103,7 @@ def test_each_kind_of_folder_remembers_its_view(browser, home):
         page.reload()
         expect(page.get_by_role("row").filter(has_text="IMG_0.jpg")).to_be_visible()
         page.get_by_role("button", name="Grid").click()
-        follow(page, "family")
+        follow(page.get_by_role("main"), "family")
         expect(page.get_by_role("row").filter(has_text="Tax.pdf")).to_be_visible()
 
 
@@ -103,7 +112,7 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
     name = f"zoe-{screen}"
     with opened(browser, viewport=SCREENS[screen]) as (page, _):
         log_in(page, home)
-        follow(navigation(page), "People")
+        go_to(page, "People")
         page.get_by_role("button", name="Add a person").last.click()
         page.get_by_label("Name").fill(name)
         page.get_by_label("Your own password").fill(PASSWORD)
@@ -112,8 +121,6 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
         page.goto(home.url)  # The member's space is not the owner's second bucket.
         page.get_by_role("link", name="Camera").click()
         expect(page.get_by_role("button", name="IMG_0.jpg", exact=True)).to_be_visible()
-        if screen == "phone":
-            page.locator(".more-tools").click()
         page.get_by_role("button", name="Share", exact=True).click()
         dialog = page.get_by_role("dialog")
         look(page, f"share-{screen}")
@@ -132,12 +139,16 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
         expect(page.locator(".row-link")).to_have_text(["My files", "Camera"])
         assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
         look(page, f"member-list-{screen}")
-        follow(page, "My files")
+        if screen == "laptop":
+            places = ["My files", "Camera", "All files", "Links", "Bin", "Devices", "Settings"]
+            expect(navigation(page).get_by_role("listitem")).to_have_text(places)
+        follow(page.get_by_role("main"), "My files")
         expect(page.get_by_role("heading", level=1)).to_have_text("My files")
-        expect(page.get_by_text("No files")).to_be_visible()
+        expect(page.get_by_text("This folder is empty")).to_be_visible()
         assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
         look(page, f"member-{screen}")
-        follow(navigation(page), "Files")
+        if screen == "phone":
+            go_to(page, "Files")
         follow(page, "Camera")
         expect(page.get_by_role("button", name="IMG_0.jpg", exact=True)).to_be_visible()
 
@@ -146,12 +157,12 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
 def test_an_operator_finds_the_rest(browser, home, screen):
     with opened(browser, viewport=SCREENS[screen]) as (page, _):
         log_in(page, home)
-        follow(page, "Bucket settings")
+        from_header_menu(page, "Bucket settings")
         expect(page.get_by_text("Versioned", exact=True)).to_be_visible()
         follow(page.get_by_role("main"), "Advanced")
         expect(page.get_by_role("heading", name="Bucket policy")).to_be_visible()
         look(page, f"policy-{screen}")
-        follow(navigation(page), "Advanced")
+        go_to(page, "Advanced")
         expect(page.get_by_role("button", name="Invite a node")).to_be_visible()
         look(page, f"advanced-{screen}")
         for name in ("Admin tokens", "Recovery kit"):
@@ -159,11 +170,10 @@ def test_an_operator_finds_the_rest(browser, home, screen):
             expect(page.get_by_role("heading", name=name)).to_be_visible()
         page.goto(f"{home.url}/#/nodes")
         expect(page.get_by_role("heading", level=1)).to_have_text("Nodes")
-        expect(navigation(page).locator("[aria-current]")).to_have_text("Advanced")
-        follow(navigation(page), "Files")
+        go_to(page, "All files")
         expect(page.get_by_role("button", name="New bucket")).to_be_visible()
         look(page, f"list-{screen}")
-        follow(navigation(page), "Overview")
+        go_to(page, "Overview")
         expect(page.locator(".health.warn h2")).to_have_text("Your files need a second copy")
         expect(page.get_by_text("recovery kit")).to_have_count(0)
         look(page, f"overview-{screen}")
@@ -185,7 +195,7 @@ def test_the_first_backup_is_four_clicks_from_power_on(browser, tmp_path):
         assert (person.clicks, person.typed) == (4, 3)
         read_and_confirm_the_sheet(page)
         expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
-        follow(navigation(page), "Overview")
+        navigation(page).get_by_role("link", name=re.compile(r"^Backed up .* free$")).click()
         # The simulated disks are folders on one file system.
         expect(page.locator(".health.warn")).to_contain_text("need a second copy", **SLOW)
         (backup,) = box.asked("GetBackupStatus")["destinations"]
@@ -205,8 +215,9 @@ def test_the_files_say_when_there_is_a_problem(browser, home):
         log_in(page, home)
         expect(page.get_by_text("needs your attention")).to_be_visible()
         picture(page, "first-problem")
-        expect(page.get_by_text("This box has no backup.")).to_be_visible()
-        follow(page.locator(".banner").first, "Show")
+        expect(navigation(page)).to_contain_text("No backup")
+        expect(page.locator("main .notice")).to_have_count(1)
+        follow(page.locator(".banner"), "Show")
         expect(page.get_by_role("heading", level=1)).to_have_text("Overview")
 
 

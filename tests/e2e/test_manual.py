@@ -2,17 +2,18 @@
 
 To renew them, run this file with SCREENSHOTS=garage_lite/web/manual/images, and shrink them
 with `pngquant --force --ext .png`. To avoid warnings about your machine, put `--basetemp` on a file
-system with a journal, and set SECOND_DISK to an empty folder on another disk.
+system with a journal, and set SECOND_DISK to an empty folder on another disk. Make Inter
+the system's sans-serif font first.
 """
 
 from __future__ import annotations
 
 import os
-import random
 import re
 
 from playwright.sync_api import expect
 
+from tests.e2e import files_page
 from tests.e2e.backup_pages import (
     SLOW,
     press,
@@ -30,21 +31,22 @@ from tests.e2e.browser import (
     opened,
     picture,
 )
+from tests.e2e.family import ALBUM, document, family_files
+from tests.e2e.files_page import (
+    entry,
+    entry_names,
+    from_add_menu,
+    from_entry_menu,
+    from_header_menu,
+    navigation,
+    toast,
+)
 from tests.privileged.host import SimDisk
 
 VIEWPORT = {"width": 1280, "height": 720}
-FILES = {
-    "Budget 2026.ods": 48_200,
-    "Garden plan.pdf": 1_340_000,
-    "IMG_0412.jpg": 3_150_000,
-    "IMG_0413.jpg": 2_870_000,
-    "Recipes.txt": 5_300,
-}
 LOST = "Recipes.txt"
-
-
-def content(name):
-    return random.Random(name).randbytes(FILES[name])
+FOLDERS = ["Documents", "Music", "Photos"]
+FILES = ["Beach.jpg", "Budget 2027.xlsx", "Christmas menu.pdf", LOST, "School project.pptx"]
 
 
 def follow(page, *links):
@@ -53,7 +55,7 @@ def follow(page, *links):
 
 
 def go_to(page, name):
-    follow(page.get_by_role("navigation", name="Main"), name)
+    files_page.go_to(page, name)
     see(page, name)
 
 
@@ -92,20 +94,24 @@ def set_up(page, box):
     see(page, "family")
 
 
-def store_and_share(page):
-    page.get_by_test_id("files").set_input_files(
-        [
-            {"name": name, "mimeType": "application/octet-stream", "buffer": content(name)}
-            for name in FILES
-        ]
-    )
-    expect(page.get_by_text("5 files uploaded")).to_be_visible()
-    page.reload()
-    expect(page.locator(".name-cell")).to_have_text(list(FILES))
+def store_and_share(page, directory):
+    files = family_files(page)
+    for name, content in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_bytes(content)
+    for folder in FOLDERS:
+        page.get_by_test_id("folder").set_input_files(directory / folder)
+    with page.expect_file_chooser() as chooser:
+        from_add_menu(page, "Upload files")
+    chooser.value.set_files([directory / name for name in FILES])
+    expect(page.get_by_text(f"{len(files)} files uploaded")).to_be_visible(**SLOW)
+    press(page, "Close")
+    expect(entry_names(page)).to_have_text(FOLDERS + FILES)
+    from_entry_menu(page, "Photos", "Share")
+    press(page, "Create link")
+    press(page, "Done")
     press(page, "Dismiss")  # The backup is a later step of the guide.
-    shoot(page, "files")
-    press(page, LOST)
-    press(page.get_by_role("dialog"), "Share")
+    from_entry_menu(page, LOST, "Share")
     page.get_by_label("Expires after").select_option(label="7 days")
     shoot(page, "share")
     press(page, "Create link")
@@ -134,10 +140,10 @@ def add_a_person(page):
     press(page, "Done")
     press(page, "Give access")
     page.get_by_label("Bucket", exact=True).select_option(label="family")
-    type_into(page, "New subfolder (optional)", "anna")
+    page.get_by_role("dialog").get_by_role("button", name="Documents").click()
     press(page, "Save")
     expect(page.get_by_role("dialog")).to_have_count(0)
-    expect(page.get_by_text("family/anna")).to_be_visible()
+    expect(page.get_by_text("family/Documents")).to_be_visible()
     shoot(page, "people")
 
 
@@ -161,18 +167,29 @@ def open_the_invitation(page):
     press(page, "Cancel")
 
 
+def look_at_the_files(page):
+    page.goto(page.url.partition("#")[0])
+    expect(entry(page, "Beach.jpg").locator("img")).to_be_visible()
+    expect(entry(page, "Photos")).to_contain_text("Link until")
+    expect(navigation(page)).to_contain_text("Backed up")
+    shoot(page, "files")
+    for folder in ALBUM.split("/")[:-1]:
+        entry(page, folder).click()
+    expect(page.locator(".wall .drawn").nth(11)).to_be_visible()
+    shoot(page, "photos")
+    follow(navigation(page), "family")
+
+
 def delete_the_file(page):
-    go_to(page, "Files")
-    follow(page, "family")
-    page.get_by_label(f"Select {LOST}").check()
-    press(page, "Delete")
+    from_entry_menu(page, LOST, "Move to the bin")
+    expect(page.get_by_role("dialog")).to_contain_text(f"a link to {LOST}")
     press(page.get_by_role("dialog"), "Delete")
-    left = [name for name in FILES if name != LOST]
-    expect(page.locator(".name-cell")).to_have_text(["My phone", *left])
+    expect(toast(page, "Undo")).to_be_visible()
+    expect(entry(page, LOST)).to_have_count(0)
 
 
 def preview_going_back(page, then):
-    press(page, "Go back in time")
+    from_header_menu(page, "Go back in time")
     type_into(page, "Date and time", then)
     press(page, "Preview")
     expect(page.get_by_role("button", name="Restore now")).to_be_visible()
@@ -186,7 +203,8 @@ def preview_going_back(page, then):
 def restore_from_the_backup(page):
     go_to(page, "Settings")
     page.get_by_role("button", name="Restore and more").click()
-    follow(page, "Restore files", "family")
+    follow(page, "Restore files")
+    follow(page.get_by_role("main"), "family")
     expect(page.get_by_role("button", name=f"Restore {LOST}")).to_be_visible()
     expect(page.get_by_text("Disk WD Elements")).to_be_visible()
     press(page, f"Restore {LOST}")
@@ -205,7 +223,7 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         opened(browser, viewport=VIEWPORT, reduced_motion="reduce") as (page, _),
     ):
         set_up(page, box)
-        store_and_share(page)
+        store_and_share(page, tmp_path / "computer")
         make_a_key(page)
         add_a_person(page)
         back_up(page)
@@ -213,6 +231,7 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         go_to(page, "Overview")
         expect(page.get_by_text("Last successful backup:")).to_be_visible()
         shoot(page, "overview")
+        look_at_the_files(page)
         then = page.evaluate("new Date().toLocaleString('sv')").replace(" ", "T")
         delete_the_file(page)
         preview_going_back(page, then.removesuffix(":00"))
@@ -220,7 +239,7 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         press(page, LOST)
         with page.expect_download() as download:
             follow(page.get_by_role("dialog"), "Download")
-        assert download.value.path().read_bytes() == content(LOST)
+        assert download.value.path().read_bytes() == document(LOST)
 
 
 def test_the_address_of_a_merged_page_opens_its_section(page, node):

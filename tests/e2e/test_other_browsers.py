@@ -13,6 +13,7 @@ from tests.support.waiting import until
 
 DIALOG = "//dialog[@open]"
 MAIN_BUTTON = "//*[contains(@class, 'primary')][not(@disabled)]"
+ENTER, DELETE = "\ue007", "\ue017"
 PDF = b"""%PDF-1.1
 1 0 obj <</Type/Catalog/Pages 2 0 R>> endobj
 2 0 obj <</Type/Pages/Kids[3 0 R]/Count 1>> endobj
@@ -86,8 +87,32 @@ def share(user):
 def delete_note(user):
     user.press("note")
     user.press("Delete", DIALOG)
-    user.click(f"{DIALOG}//button[contains(@class, 'primary')][not(@disabled)]")
-    user.find("//body[not(.//dialog)][not(.//button[normalize-space()='note'])]")
+    user.see("a link to note")
+    user.click(DIALOG + MAIN_BUTTON)
+    user.find("//body[not(.//dialog)][not(.//tr[@data-key='note'])]")
+
+
+def row(name):
+    return f"//tr[@data-key='{name}']"
+
+
+def tidy_up(user):
+    """Use the menus and the keys. Neither browser's driver can start a drag."""
+    user.press("Add")
+    user.press("New folder", DIALOG)
+    confirm(user, name="Papers")
+    user.find(row("Papers/"))
+    user.right_click(row("film"))
+    user.press("Rename", DIALOG)
+    user.find(f"{DIALOG}//input[@name='name']")
+    user.keys(*"clip", ENTER)
+    user.see("Renamed to “clip”")
+    user.press("Undo")
+    user.click(f"{row('film')}//input")
+    user.keys(DELETE)
+    user.see("“film” moved to the bin")
+    user.press("Undo")
+    user.find(row("film"))
 
 
 def back_up_and_restore(user, box):
@@ -114,7 +139,6 @@ def read_pdf(user, name, path):
     console = user.call("/window")
     user.see("1 file uploaded")
     user.press("tax.pdf")
-    user.press("Open the PDF", DIALOG)
     (tab,) = until(lambda: set(user.call("/window/handles")) - {console})
     user.call("/window", {"handle": tab})
     if name == "webkit":
@@ -152,9 +176,10 @@ def test_the_guides_main_journey(name, tmp_path):
         set_up(user, box)
         visit(user, box.url)
         upload_twice(user, tmp_path)
+        tidy_up(user)
         share(user)
         delete_note(user)
-        user.press("Deleted files")
+        user.press("Bin")
         user.press("Restore")
         user.see("No deleted files")
         machine.plug(usb_disk(tmp_path / "usb"))

@@ -68,6 +68,17 @@ class Driver:
     def type(self, path: str, text: str) -> None:
         self.call(f"{self.find(path)}/value", {"text": text})
 
+    def keys(self, *keys: str) -> None:
+        """Press keys wherever the focus is."""
+        steps = [{"type": kind, "value": key} for key in keys for kind in ("keyDown", "keyUp")]
+        self.call("/actions", {"actions": [{"type": "key", "id": "keys", "actions": steps}]})
+
+    def right_click(self, path: str) -> None:
+        element = self.call("/element", {"using": "xpath", "value": path})
+        move = {"type": "pointerMove", "origin": element, "x": 0, "y": 0}
+        steps = [move, *({"type": kind, "button": 2} for kind in ("pointerDown", "pointerUp"))]
+        self.call("/actions", {"actions": [{"type": "pointer", "id": "mouse", "actions": steps}]})
+
     def picture(self, name: str) -> None:
         if SCREENS is not None:
             Path(SCREENS).mkdir(parents=True, exist_ok=True)
