@@ -34,6 +34,7 @@ from tests.e2e.default_boxes import (
     set_up,
     type_into,
 )
+from tests.e2e.files_page import header
 from tests.e2e.membership_pages import (
     SPLIT,
     UNAVAILABLE,
@@ -127,7 +128,7 @@ def files_in(folder: Path) -> list[Path]:
 def upload_folder(page: Page, folder: Path) -> None:
     page.bring_to_front()
     open_bucket(page, "files")
-    expect(page.get_by_role("button", name="Upload files")).to_be_visible()
+    expect(header(page).get_by_role("button", name="Add", exact=True)).to_be_visible()
     expect(page.locator(".spinner")).to_have_count(0)
     page.get_by_test_id("folder").set_input_files(folder)
     done = page.get_by_text(f"{len(files_in(folder))} files uploaded")
