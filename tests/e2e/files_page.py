@@ -58,8 +58,7 @@ def sort_by(page, order):
 
 def entry(page, name):
     """Return the row or tile of a file or folder."""
-    named = page.locator(".entry-name").get_by_text(name, exact=True)
-    return page.locator("main [data-key]").filter(has=named)
+    return page.locator("main [data-key]").filter(has=page.get_by_title(name, exact=True))
 
 
 def entry_names(page):

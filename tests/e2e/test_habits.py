@@ -227,6 +227,18 @@ def test_undo_says_so_if_the_name_has_been_used_again(page, node):
     assert folder.client.call("GET", f"{folder.at}/content", key="Taxes/a.txt").body == b"newer"
 
 
+@pytest.mark.parametrize(("key", "content"), [("new.txt", b""), ("x.txt", b"a longer text")])
+def test_undo_of_a_move_takes_nobody_else_s_file_along(page, node, key, content):
+    folder = Folder(page, node)
+    entry(page, "Old").drag_to(header(page).get_by_role("link", name=folder.name))
+    toast(page, "“Old” moved").hover()
+    folder.client.call("PUT", f"{folder.at}/content", content, key=f"Old/{key}")
+    keys = folder.keys()
+    page.get_by_role("button", name="Undo").click()
+    expect(toast(page, "Nothing was moved back")).to_be_visible()
+    assert folder.keys() == keys
+
+
 def test_undo_is_only_for_the_last_change(page, node):
     Folder(page, node)
     from_entry_menu(page, "a.txt", "Move to the bin")

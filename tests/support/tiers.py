@@ -321,6 +321,8 @@ SELECTION: Final = (
     "tests/e2e/test_attacks.py",
     "tests/e2e/test_console.py::test_a_bucket_from_its_making_to_its_end",
     "tests/e2e/test_files.py::test_a_folder_comes_in_and_out",
+    "tests/e2e/test_files_layout.py::test_one_header_stays_in_its_place[fr-FR-dark-phone]",
+    "tests/e2e/test_habits.py",
     "tests/e2e/test_home_networks.py::test_every_prefix_of_the_box_is_at_home_and_no_other",
     "tests/e2e/test_long_lists.py::test_problems_do_not_wait_for_the_statistics",
     "tests/e2e/test_member.py",
@@ -362,6 +364,8 @@ SELECTION: Final = (
     "tests/web/http/test_access_log.py::test_the_manuals_filter_finds_the_guesses_and_nothing_else",
     "tests/web/console/objects/test_jobs.py::test_a_job_goes_on_after_a_kill_without_a_visit",
     "tests/web/console/objects/test_rename_rights.py",
+    "tests/web/console/objects/test_undo_button.py",
+    "tests/web/console/handlers/test_places.py",
     "tests/sim/cases/test_rename.py::test_a_power_cut_at_every_step[versioned]",
     # applications: CI installs those from Debian and conda-forge, but not those from PyPI
     "tests/clients/test_rclone_devices.py::test_rclone_finds_the_folder_and_copies_to_it[Debian]",

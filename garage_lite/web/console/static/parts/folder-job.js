@@ -8,6 +8,7 @@ import {
   inDialogs,
   isActive,
   isClean,
+  previewJob,
   runBriefly,
   startJob,
   startOf,
@@ -47,7 +48,22 @@ export function toastDone(job) {
   if (undoes) return toastUndone(job, undoes);
   const text = fields ? shortText(job, fields) : doneText(job);
   if (!undo) return toast(text);
-  return toastWithUndo(text, () => runJob(undo.bucketId, { ...undo.fields, undoes: job }));
+  return toastWithUndo(text, () => takeBack(job, undo));
+}
+
+async function takeBack(job, { bucketId, fields }) {
+  if (job.kind === "move" && !isAsMoved(job, await previewJob(bucketId, fields)))
+    throw new Error(t("folders.changed_since"));
+  await runJob(bucketId, { ...fields, undoes: job });
+}
+
+/**
+ * Whether moving back would take only what a job has moved, and no file that someone has added
+ * since. If there are too many files to count, it is enough that nobody would gain access.
+ */
+function isAsMoved(job, { complete, failed, files, bytes: size, gains }) {
+  if (failed > 0) return true; // The job then changes nothing, and its report says why.
+  return complete ? files === job.files && size === job.bytes : gains.length === 0;
 }
 
 /** A restore leaves out a file whose name has been used again. */

@@ -49,7 +49,10 @@ export function useDragging(files) {
   };
 
   // On a touch screen, a long press opens the menu, and must not start a drag too.
-  useEvent("pointerdown", ({ pointerType }) => (drag.current.isTouch = pointerType !== "mouse"));
+  useEvent("pointerdown", ({ pointerType }) => {
+    if (isDragging) end(); // A row that leaves the list during its drag gets no dragend.
+    drag.current.isTouch = pointerType !== "mouse";
+  });
   useEvent("dragstart", (event) => {
     const { selection, entries, at } = files;
     const { entry } = entryAt(event.target, entries);

@@ -33,8 +33,12 @@ function targetOf({ bucket, open }, entry) {
 /** The link that opens an entry. `children` stand before its name. */
 export function EntryLink({ files, entry, children }) {
   const label = labelOf(entry.key, files.at);
-  return html`<a class="entry-link" data-opens draggable=${false} title=${label} ...${targetOf(files, entry)}>
-    ${children}<span class="entry-name">${label}</span></a>`;
+  // The subfolder of a search result is shortened before its name is.
+  const [, subfolder, name] = label.match(/^(.*\/(?=.))?(.*)$/s);
+  return html`<a class="entry-link" data-opens draggable=${false} title=${label}
+    aria-label=${subfolder && label} ...${targetOf(files, entry)}>
+    ${children}<span class="entry-name">
+      ${subfolder && html`<span class="subfolder">${subfolder}</span>`}<span>${name}</span></span></a>`;
 }
 
 export const SelectBox = ({ files, entry }) => html`
