@@ -29,7 +29,7 @@ def go_to(page, name):
     is_bar = navigation(page).get_by_role("link", name="Files", exact=True).is_visible()
     in_menu = {"Overview", "Nodes", "Advanced"}
     if is_bar:
-        in_menu |= {"All files", "Devices", "People", "Settings"}
+        in_menu |= {"All spaces", "Devices", "People", "Settings"}
     if name in in_menu:
         from_more_menu(page, name)
     else:

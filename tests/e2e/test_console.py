@@ -170,7 +170,7 @@ def test_a_bucket_from_its_making_to_its_end(page: Page, node: ConsoleNode, clie
     page.get_by_role("button", name="Delete this bucket").click()
     page.get_by_label("to confirm").fill("my-site")
     confirm(page.get_by_role("dialog"), "Delete")
-    expect(page.get_by_role("heading", name="All files", exact=True)).to_be_visible()
+    expect(page.get_by_role("heading", name="All spaces", exact=True)).to_be_visible()
     expect(page.get_by_role("link", name="my-site")).to_have_count(0)
 
 
@@ -213,7 +213,7 @@ def test_the_keyboard_is_enough(page: Page, node: ConsoleNode) -> None:
     skip.focus()
     page.keyboard.press("Enter")
     expect(page.locator("main")).to_be_focused()
-    navigation(page).get_by_role("link", name="All files").focus()
+    navigation(page).get_by_role("link", name="All spaces").focus()
     page.keyboard.press("Enter")
     button = page.get_by_role("button", name="New bucket")
     expect(button).to_be_visible()

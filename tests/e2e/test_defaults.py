@@ -134,7 +134,7 @@ def fill_the_disk(home, disk):
     other = page.context.new_page()
     other.goto(page.url)
     other.get_by_test_id("files").set_input_files(late)
-    expect(other.get_by_text("The disk is full. All files > Space used").first).to_be_visible(
+    expect(other.get_by_text("The disk is full. All spaces > Space used").first).to_be_visible(
         **SLOW
     )
     other.close()

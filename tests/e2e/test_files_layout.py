@@ -25,6 +25,8 @@ LAPTOP = {"viewport": {"width": 1280, "height": 720}}
 PHONE = {"viewport": {"width": 390, "height": 664}, "is_mobile": True, "has_touch": True}
 LONG = "The summer that we spent with the grandparents in the mountains, and all its papers"
 DEEP = f"{LONG}/{LONG}/Third/{LONG}/"
+ON_THE_SAME_DISK = {"lastGood": True, "kind": "folder", "destination": "/mnt/a"}
+DISKS = {"/mnt/a": {"sharesDisk": True}}
 CONTROLS = "a, button, input, select"
 
 
@@ -149,6 +151,19 @@ def test_a_row_shows_its_type_a_short_date_and_who_shares_it(browser, node, fami
             assert row.locator(cell).bounding_box()["y"] > name["y"] + name["height"] / 2
 
 
+def test_a_long_name_keeps_its_end_and_an_empty_folder_is_no_file(browser, node):
+    client = Client(node)
+    at = client.bucket("taxes")
+    for key, content in ((f"{LONG} 2025.pdf", b"%PDF"), ("Empty/", b"")):
+        client.call("PUT", f"{at}/content", content, key=key)
+    with opened(browser, **PHONE) as (page, _):
+        visit(page, node, at.rpartition("/")[2])
+        end = page.get_by_role("link", name=f"{LONG} 2025.pdf", exact=True).get_by_text("2025.pdf")
+        expect(end).to_be_in_viewport(ratio=0.99)
+        assert end.evaluate("end => end.scrollWidth <= end.clientWidth")
+        expect(page.locator(".bucket-summary")).to_contain_text("1 file, 4 bytes")
+
+
 def test_tiles_are_bare_until_they_are_used_and_grouped_by_day(page, node, family):
     days = {f"IMG_{4100 + n}.jpg": f"2020-07-{14 + n // 10}T12:00+00:00" for n in range(18)}
     with_dates(page, node, days)
@@ -229,8 +244,12 @@ def test_each_space_has_its_bin(page, node, family):
     visit(page, node, other)
     from_entry_menu(page, "draft.txt", "Move to the bin")
     expect(toast(page, "moved to the bin")).to_be_visible()
+    go_to(page, "Links")
     go_to(page, "Bin")
     expect(page.locator(".bin")).to_contain_text("draft.txt")
+    page.get_by_text("draft.txt", exact=True).click(button="right")
+    expect(page.get_by_role("menuitem")).to_have_text(["Restore", "Version history"])
+    page.keyboard.press("Escape")
     bins = page.get_by_role("navigation", name="Bins")
     expect(bins.locator("[aria-current]")).to_have_text("work")
     bins.get_by_role("link", name="family").click()
@@ -244,13 +263,19 @@ def test_each_space_has_its_bin(page, node, family):
         ({"lastGood": None}, "No backup", False),
         ({"inNoBackup": [{"name": "films"}]}, "Partly backed up 2 hours ago", False),
         ({"destinations": []}, "Backed up 2 hours ago", False),
-        ({"destinations": [{"isOverdue": True}]}, "Backed up 2 hours ago", False),
-        ({"destinations": [{"lastError": {}}]}, "Backed up 2 hours ago", False),
+        ({"destinations": [{"lastGood": True, "isOverdue": True}]}, "Backed up 2 hours ago", False),
+        ({"destinations": [{"lastGood": True, "lastError": {}}]}, "Backed up 2 hours ago", False),
+        ({"destinations": [ON_THE_SAME_DISK]}, "Backed up 2 hours ago", False),
     ],
 )
 def test_the_card_is_green_only_for_a_backup_that_is_kept_up(page, node, status, text, is_good):
-    good = {"lastGood": {"ageSeconds": 7200}, "destinations": [{}], "inNoBackup": []}
+    good = {
+        "lastGood": {"ageSeconds": 7200},
+        "destinations": [{"lastGood": True}],
+        "inNoBackup": [],
+    }
     page.route("**/v2/GetBackupStatus", lambda route: route.fulfill(json=good | status))
-    page.goto(f"{node.url}/#/buckets")
+    page.route("**/api/backup/places", lambda route: route.fulfill(json=DISKS))
+    page.goto(f"{node.url}/#/buckets", wait_until="networkidle")
     expect(page.locator(".storage-card > strong")).to_have_text(text)
     expect(page.locator(".storage-card > strong")).to_have_class("good" if is_good else "warn")

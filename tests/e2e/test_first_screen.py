@@ -18,13 +18,13 @@ SCREENS = {"laptop": {"width": 1280, "height": 720}, "phone": {"width": 390, "he
 FOLDER_BYTES_MAX = 100_000
 """Scripts, styles and texts, compressed, of a first page that is a grid of photos."""
 NAVIGATION = {
-    "laptop": ["family", "All files", "Links", "Bin", "Devices", "People", "Settings"],
+    "laptop": ["family", "All spaces", "Links", "Bin", "Devices", "People", "Settings"],
     "phone": ["Files", "Links", "Bin"],
 }
 MORE = {
     "laptop": ["Overview", "Advanced", "Manual", "Log out"],
     "phone": [
-        *("All files", "Overview", "Devices", "People", "Settings"),
+        *("All spaces", "Overview", "Devices", "People", "Settings"),
         *("Advanced", "Manual", "Log out"),
     ],
 }
@@ -140,7 +140,7 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
         assert not re.search("bucket|private|versioned", page.inner_text("body"), re.I)
         look(page, f"member-list-{screen}")
         if screen == "laptop":
-            places = ["My files", "Camera", "All files", "Links", "Bin", "Devices", "Settings"]
+            places = ["My files", "Camera", "All spaces", "Links", "Bin", "Devices", "Settings"]
             expect(navigation(page).get_by_role("listitem")).to_have_text(places)
         follow(page.get_by_role("main"), "My files")
         expect(page.get_by_role("heading", level=1)).to_have_text("My files")
@@ -170,7 +170,7 @@ def test_an_operator_finds_the_rest(browser, home, screen):
             expect(page.get_by_role("heading", name=name)).to_be_visible()
         page.goto(f"{home.url}/#/nodes")
         expect(page.get_by_role("heading", level=1)).to_have_text("Nodes")
-        go_to(page, "All files")
+        go_to(page, "All spaces")
         expect(page.get_by_role("button", name="New bucket")).to_be_visible()
         look(page, f"list-{screen}")
         go_to(page, "Overview")
@@ -255,7 +255,7 @@ def test_only_a_complete_backup_on_another_disk_is_a_second_copy(
     ]
     status = {"destinations": destinations, "inNoBackup": left_out, "lastGood": True}
     script = """async (facts) =>
-      (await import("/static/panels/settings/backup/summary.js")).hasBackup(...facts)"""
+      (await import("/static/panels/settings/backup/second-copy.js")).hasBackup(...facts)"""
     with opened(browser) as (page, _):
         page.goto(f"{home.url}/login")
         assert page.evaluate(script, [status, {ONE: {"sharesDisk": shares_disk}}]) is is_green

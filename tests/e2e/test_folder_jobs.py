@@ -44,7 +44,7 @@ def test_a_merge_asks_about_access_and_a_later_visit_shows_the_jobs(page, node):
     dialog.get_by_role("button", name="Close").click()
     from_entry_menu(page, "Papers", "Delete")
     expect(dialog).to_contain_text("In all: 3 files")
-    expect(dialog).to_contain_text("Deleting does not revoke these: ann, bob.")
+    expect(dialog).to_contain_text("Deleting does not end this access: ann, bob.")
     look(page, "jobs-delete")
 
     copy = {"kind": "copy", "keys": ["Papers/"], "to": "", "name": "Scans"}

@@ -44,11 +44,11 @@ class Folder:
         page.goto(self.url)
         expect(entry_names(page).first).to_be_attached()
 
-    def keys(self, folder="", after=""):
+    def stored(self, folder="", after=""):
         page = self.client.ask("GET", self.at, prefix=folder, after=after)
-        below = [key for each in page["folders"] for key in self.keys(each)]
+        below = [key for each in page["folders"] for key in self.stored(each)]
         if page["next"]:
-            below += self.keys(folder, page["next"])
+            below += self.stored(folder, page["next"])
         files = [each["key"] for each in page["objects"] if not each["key"].endswith("/")]
         return sorted(files + below)
 
@@ -145,7 +145,12 @@ def test_every_task_works_without_a_mouse(page, node):
     expect_focus(page, "bill.txt")
     press(page, "Home", "Enter")
     expect(entry_names(page)).to_have_text(["c.txt", "x.txt"])
-    assert folder.keys() == ["Taxes/Old/c.txt", "Taxes/Old/x.txt", "Taxes/a.txt", "Taxes/bill.txt"]
+    assert folder.stored() == [
+        "Taxes/Old/c.txt",
+        "Taxes/Old/x.txt",
+        "Taxes/a.txt",
+        "Taxes/bill.txt",
+    ]
 
 
 def test_the_keys_keep_their_meaning_in_a_text_field_and_a_held_key_deletes_once(page, node):
@@ -162,7 +167,7 @@ def test_the_keys_keep_their_meaning_in_a_text_field_and_a_held_key_deletes_once
     page.get_by_role("searchbox").focus()
     press(page, "Control+a", "Delete")
     expect(entry_names(page)).to_have_text(NAMES)
-    assert folder.keys() == FILES
+    assert folder.stored() == FILES
 
     press(page, "ArrowDown", "ArrowDown")
     page.keyboard.down("Delete")
@@ -170,7 +175,7 @@ def test_the_keys_keep_their_meaning_in_a_text_field_and_a_held_key_deletes_once
     page.keyboard.down("Delete")
     page.keyboard.up("Delete")
     page.wait_for_timeout(1500)
-    assert folder.keys() == ["Taxes/Old/x.txt", "Taxes/b.txt", "Taxes/c.txt"]
+    assert folder.stored() == ["Taxes/Old/x.txt", "Taxes/b.txt", "Taxes/c.txt"]
 
 
 @pytest.mark.parametrize("key", ["Delete", "Shift+Delete", "Meta+Backspace"])
@@ -182,7 +187,7 @@ def test_no_key_deletes_permanently_without_the_password(page, node, key):
     expect(dialog).to_contain_text("This can’t be undone.")
     expect(dialog.get_by_role("button", name="Delete")).to_be_enabled()
     press(page, "Enter")
-    assert folder.keys() == FILES
+    assert folder.stored() == FILES
     confirm(dialog, "Delete")
     expect(toast(page, "1 file deleted")).to_be_visible()
     expect(page.get_by_role("button", name="Undo")).to_have_count(0)
@@ -196,7 +201,7 @@ def test_a_page_that_has_missed_the_end_of_the_bin_deletes_nothing(watched, node
     node.asked("SetBucketVersioning", {"bucketId": folder.id, "enabled": False})
     press(page, "Delete")
     expect(toast(page, "Nothing was deleted")).to_be_visible()
-    assert folder.keys() == FILES
+    assert folder.stored() == FILES
 
 
 @pytest.mark.parametrize("reason", ["many", "shared"])
@@ -208,13 +213,13 @@ def test_a_large_or_shared_folder_goes_to_the_bin_only_after_a_question(page, no
         folder.client.ask("POST", f"{folder.at}/links", link, key="Taxes/Old/")
     from_entry_menu(page, "Old", "Move to the bin")
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("101 files" if reason == "many" else "does not revoke")
-    assert folder.keys() == sorted(FILES + more)
+    expect(dialog).to_contain_text("101 files" if reason == "many" else "does not end this access")
+    assert folder.stored() == sorted(FILES + more)
     dialog.get_by_role("button", name="Delete").click()
     expect(entry_names(page)).to_have_text(NAMES[1:])
     toast(page, "“Old” moved to the bin").get_by_role("button", name="Undo").click()
     expect(toast(page, "Restored from the bin")).to_be_visible()
-    assert folder.keys() == sorted(FILES + more)
+    assert folder.stored() == sorted(FILES + more)
 
 
 def test_undo_says_so_if_the_name_has_been_used_again(page, node):
@@ -227,27 +232,69 @@ def test_undo_says_so_if_the_name_has_been_used_again(page, node):
     assert folder.client.call("GET", f"{folder.at}/content", key="Taxes/a.txt").body == b"newer"
 
 
-@pytest.mark.parametrize(("key", "content"), [("new.txt", b""), ("x.txt", b"a longer text")])
-def test_undo_of_a_move_takes_nobody_else_s_file_along(page, node, key, content):
+@pytest.mark.parametrize(
+    ("change", "warning"),
+    [
+        ("Old/new.txt", "All 2 files would move back"),
+        ("Old/x.txt", "1 file would move back"),
+        ("Taxes/Old/new.txt", "The two folders will be merged"),
+        ("link", "These gain access: a link to Taxes/"),
+    ],
+)
+def test_undo_asks_before_it_moves_other_files_or_lets_someone_in(page, node, change, warning):
     folder = Folder(page, node)
     entry(page, "Old").drag_to(header(page).get_by_role("link", name=folder.name))
     toast(page, "“Old” moved").hover()
-    folder.client.call("PUT", f"{folder.at}/content", content, key=f"Old/{key}")
-    keys = folder.keys()
+    if change == "link":
+        link = {"seconds": 600, "kind": "folder"}
+        folder.client.ask("POST", f"{folder.at}/links", link, key="Taxes/")
+    else:
+        folder.client.call("PUT", f"{folder.at}/content", b"", key=change)
+    keys = folder.stored()
     page.get_by_role("button", name="Undo").click()
-    expect(toast(page, "Nothing was moved back")).to_be_visible()
-    assert folder.keys() == keys
+    dialog = page.get_by_role("dialog", name="Undo the move?")
+    expect(dialog).to_contain_text(warning)
+    check_accessible(page)
+    assert folder.stored() == keys
+    dialog.get_by_role("button", name="Move back").click()
+    expect(toast(page, "The change was undone")).to_be_visible()
+    expect(dialog).to_have_count(0)
+    assert "Taxes/Old/x.txt" in folder.stored()
 
 
-def test_undo_is_only_for_the_last_change(page, node):
-    Folder(page, node)
+def test_undo_ends_when_the_user_begins_something_else(page, node):
+    folder = Folder(page, node)
     from_entry_menu(page, "a.txt", "Move to the bin")
     toast(page, "moved to the bin").hover()
-    from_entry_menu(page, "b.txt", "Copy")
-    page.get_by_label("Name", exact=True).fill("copy.txt")
-    press(page, "Enter")
-    expect(toast(page, "1 file copied")).to_be_visible()
-    assert page.get_by_role("button", name="Undo").count() == 0
+    header(page).get_by_role("button", name="Share").press("Enter")
+    expect(page.get_by_role("dialog")).to_be_visible()
+    assert page.locator(".toast-undo").count() == 0
+    press(page, "Escape")
+
+    from_entry_menu(page, "b.txt", "Move to the bin")
+    toast(page, "“b.txt”").hover()
+    waiting = []
+    page.route("**/jobs/preview", lambda route: waiting.append(route))
+    page.get_by_role("button", name="c.txt").press("Delete")
+    press(page, "Control+z")
+    page.wait_for_timeout(1000)
+    waiting.pop().continue_()
+    expect(toast(page, "“c.txt”")).to_be_visible()
+    assert folder.stored() == ["Taxes/Old/x.txt"]
+
+
+def test_undo_is_offered_again_if_the_box_could_not_be_reached(watched, node):
+    page, seen = watched
+    seen.tolerated = ["net::ERR_FAILED"]
+    folder = Folder(page, node)
+    from_entry_menu(page, "a.txt", "Move to the bin")
+    toast(page, "moved to the bin").hover()
+    page.route("**/jobs", lambda route: route.abort(), times=1)
+    page.get_by_role("button", name="Undo").click()
+    expect(toast(page, "can’t be reached")).to_be_visible()
+    page.get_by_role("button", name="Undo").click()
+    expect(entry_names(page)).to_have_text(NAMES)
+    assert folder.stored() == FILES
 
 
 def test_dragging_moves_into_a_folder_or_up_the_path(page, node):
@@ -256,7 +303,7 @@ def test_dragging_moves_into_a_folder_or_up_the_path(page, node):
     entry(page, "Old").drag_to(entry(page, "Old"), target_position={"x": 300, "y": 20})
     entry(page, "a.txt").drag_to(entry(page, "Old"))
     expect(toast(page, "“a.txt” moved to “Old”")).to_be_visible()
-    assert folder.keys() == ["Taxes/Old/a.txt", "Taxes/Old/x.txt", "Taxes/b.txt", "Taxes/c.txt"]
+    assert folder.stored() == ["Taxes/Old/a.txt", "Taxes/Old/x.txt", "Taxes/b.txt", "Taxes/c.txt"]
     page.get_by_role("button", name="Undo").click()
     expect(entry_names(page)).to_have_text(NAMES)
 
@@ -269,11 +316,11 @@ def test_dragging_moves_into_a_folder_or_up_the_path(page, node):
         top.hover()
     page.mouse.up()
     expect(toast(page, "2 files moved")).to_be_visible()
-    assert folder.keys() == ["Old/x.txt", "Taxes/a.txt", "Taxes/b.txt", "c.txt"]
+    assert folder.stored() == ["Old/x.txt", "Taxes/a.txt", "Taxes/b.txt", "c.txt"]
     expect(page.get_by_role("heading", level=1)).to_have_text("Taxes")
     press(page, "Control+z")
     expect(entry_names(page)).to_have_text(NAMES)
-    assert folder.keys() == FILES
+    assert folder.stored() == FILES
 
 
 @pytest.mark.parametrize("reason", ["taken", "shared"])
@@ -287,12 +334,12 @@ def test_a_drop_asks_before_it_meets_a_file_or_lets_someone_in(page, node, reaso
     entry(page, "a.txt").drag_to(entry(page, "Old"))
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("already exists" if reason == "taken" else "gain access: anna")
-    assert folder.keys() == keys
+    assert folder.stored() == keys
     dialog.locator(".button.primary").click()
     expect(entry_names(page)).to_have_text(["Old", "b.txt", "c.txt"])
     page.get_by_role("button", name="Undo").click()
     expect(entry_names(page)).to_have_text(NAMES)
-    assert folder.keys() == keys
+    assert folder.stored() == keys
 
 
 def test_all_of_a_long_folder_moves_and_comes_back(page, node):
@@ -304,7 +351,7 @@ def test_all_of_a_long_folder_moves_and_comes_back(page, node):
     entry(page, "1.txt").drag_to(entry(page, "Old"))
     toast(page, "205 files moved to “Old”").get_by_role("button", name="Undo").click()
     expect(toast(page, "The change was undone")).to_be_visible()
-    assert folder.keys() == keys
+    assert folder.stored() == keys
 
 
 def test_a_reader_s_keys_and_drags_change_nothing(page, node):
@@ -321,7 +368,7 @@ def test_a_reader_s_keys_and_drags_change_nothing(page, node):
     press(page, "Delete", "F2", "Escape")
     page.wait_for_timeout(1000)
     expect(page.locator("dialog, .toast, .tool.add")).to_have_count(0)
-    assert folder.keys() == FILES
+    assert folder.stored() == FILES
 
 
 def test_the_arrows_follow_the_lines_of_a_grid_and_the_viewer_deletes_with_undo(page, node):
@@ -341,9 +388,11 @@ def test_the_arrows_follow_the_lines_of_a_grid_and_the_viewer_deletes_with_undo(
         choose(page, "Move to the bin")
         expect(toast(page, f"“{deleted}” moved to the bin")).to_be_visible()
         expect(shown).to_have_text(following)
-    page.get_by_role("button", name="Undo").click()
+    press(page, "Delete")
+    expect(shown).to_have_text("04.jpg")
+    toast(page, "“03.jpg”").get_by_role("button", name="Undo").click()
     expect(toast(page, "Restored from the bin")).to_be_visible()
-    assert folder.keys() == [key for key in photos if key != "Taxes/01.jpg"]
+    assert folder.stored() == [photos[0], *photos[3:]]
 
 
 def test_a_finger_sorts_photos_into_a_new_folder(browser, node):
@@ -366,7 +415,7 @@ def test_a_finger_sorts_photos_into_a_new_folder(browser, node):
         dialog.get_by_role("button", name="Move").tap()
         expect(toast(page, "2 files moved to “Best”")).to_be_visible()
         moved = ["Taxes/Best/1.jpg", "Taxes/Best/3.jpg"]
-        assert folder.keys() == ["Taxes/0.jpg", "Taxes/2.jpg", *moved]
+        assert folder.stored() == ["Taxes/0.jpg", "Taxes/2.jpg", *moved]
         # The corner of a tile, where a mouse finds the check box, opens the photo too.
         entry(page, "0.jpg").tap(position={"x": 15, "y": 15})
         expect(page.locator(".viewer-name > span")).to_have_text("0.jpg")

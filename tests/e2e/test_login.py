@@ -42,13 +42,13 @@ def test_logging_in_again_returns_to_the_same_page(browser: Browser, node: Conso
         page.goto(f"{node.url}/#/keys")
         page.wait_for_load_state("networkidle")
         page.context.clear_cookies()  # as when another tab logs out
-        go_to(page, "All files")
+        go_to(page, "All spaces")
         page.get_by_label("Password").fill("wrong password")
         page.get_by_role("button", name="Log in").click()
         expect(page.get_by_role("alert")).to_have_text("Incorrect password.")
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Log in").click()
-        expect(page.get_by_role("heading", name="All files", exact=True)).to_be_visible()
+        expect(page.get_by_role("heading", name="All spaces", exact=True)).to_be_visible()
 
 
 def test_a_cookie_that_the_browser_refuses_is_explained(browser, node):

@@ -64,7 +64,7 @@ def use_files(page):
     expect(page.get_by_role("row").filter(has_text="zoé")).to_be_visible()
     expect(page.get_by_text("parents")).to_have_count(0)
     expect(page.get_by_test_id("files")).to_have_count(0)
-    go_to(page, "All files")
+    go_to(page, "All spaces")
     press(page, "New space")
     page.get_by_label("Name").fill("My Site")
     press(page, "Create")
@@ -145,7 +145,7 @@ def test_a_members_first_day(page, browser, node):
         look(own, "wrong-code")
         own.get_by_label("Code").fill(codes[0])
         press(own, "Log in")
-        go_to(own, "All files")
+        go_to(own, "All spaces")
         expect(own.get_by_role("rowheader")).to_have_count(2)
         remove_second_factor(own, codes[1])
 

@@ -68,7 +68,7 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
         watched.check()
         watched.errors, watched.tolerated, writes = [], [], []
         page.on("request", lambda sent: sent.method == "PUT" and writes.append(sent.url))
-        go_to(page, "All files")
+        go_to(page, "All spaces")
         expect(page.get_by_role("main").get_by_role("link", name="family")).to_be_visible()
         expect(page.get_by_role("button", name="bucket")).to_have_count(0)
         page.get_by_role("main").get_by_role("link", name="family").click()

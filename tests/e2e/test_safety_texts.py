@@ -90,7 +90,7 @@ def test_versions_and_lost_blocks(page, node):
     select(page, "many")
     page.get_by_role("button", name="Delete").click()
     dialog = page.get_by_role("dialog")
-    expect(dialog).to_contain_text("They go to the bin")
+    expect(dialog).to_contain_text("files go to the bin")
     expect(dialog).not_to_contain_text("be undone")
     dialog.get_by_role("button", name="Delete").click()
     expect(toast(page, "“many” moved to the bin")).to_be_visible()

@@ -150,7 +150,7 @@ def test_a_member_is_offered_what_works_and_led_to_her_folders(browser, node, cl
         client.ask("POST", f"{at}/move", {"items": [{"from": "Album/", "to": "Trips/"}]})
         for view in ("deleted", "files"):
             page.goto(f"{url}/{view}?at=Album/")
-            expect(page.locator(".notice a")).to_have_text(["All files"])
+            expect(page.locator(".notice a")).to_have_text(["All spaces"])
             expect(page.get_by_role("button", name="Try again")).to_have_count(0)
         check_accessible(page)
         picture(page, "member-stale")
@@ -161,5 +161,5 @@ def test_a_member_is_offered_what_works_and_led_to_her_folders(browser, node, cl
         node.asked("DenyBucketAccount", {"name": "zoe", "bucketId": at.rpartition("/")[2]})
         page.reload()
         expect(page.get_by_text("You have no access to this space")).to_be_visible()
-        page.get_by_role("main").get_by_role("link", name="All files").click()
+        page.get_by_role("main").get_by_role("link", name="All spaces").click()
         expect(page).to_have_url(f"{node.url}/#/buckets")

@@ -4,6 +4,7 @@
 // objects/jobs.py for the others, and for what a job looks like.
 import { request } from "./api.js";
 import { emit, useEvent } from "./events.js";
+import { withdrawUndo } from "./parts/toasts.js";
 import { useEffect, useRef, useState } from "./view.js";
 
 const RETRY_MS = 3000;
@@ -33,7 +34,7 @@ export async function previewJob(bucket, fields) {
  * back, if it does.
  */
 export async function startJob(bucket, { password, undoes, ...fields }) {
-  emit("job-starting");
+  withdrawUndo();
   const { job, undo } = await request(`/api/objects/${bucket}/jobs`, { body: fields, password });
   lastStart = { id: job.id, fields, undo, undoes };
   return job;

@@ -13,7 +13,7 @@ import { t } from "./texts.js";
 import { isReadOnly, user } from "./user.js";
 import { html, useEffect, useErrorBoundary, useState } from "./view.js";
 
-const JobList = lazy(() => withTexts(import("./parts/folder-job.js")), "JobList");
+const JobList = lazy(() => withTexts(import("./panels/bucket/browser/job-list.js")), "JobList");
 
 const BACKUP_SECONDS = 30;
 
@@ -36,7 +36,7 @@ export function Shell() {
       </main>
       <div class="corner"><${Jobs} /><${SentList} event="thumbnails" /><${SentList} event="uploads" /></div>
       <${Toasts} />
-      <${Menu} />
+      <${Menu} /><${SentList} event="undo-question" />
     </div>`;
 }
 
@@ -60,7 +60,7 @@ function Jobs() {
   return hasJobs && html`<${JobList} />`;
 }
 
-/** missing-thumbnails.js and upload-list.js send their lists once they have work. */
+/** missing-thumbnails.js, upload-list.js and outcome.js send what they have to show. */
 function SentList({ event }) {
   const [{ List }, set] = useState({});
   useEvent(event, ({ detail }) => set(detail));

@@ -115,12 +115,13 @@ function Places({ buckets, search }) {
 }
 
 function Row({ bucket, folder, name, above }) {
+  const origin = folder && t("buckets.shared_from", { place: above.join(" / ") });
   const isCounted = !folder && "bytes" in bucket;
   return html`<tr>
     <th scope="row"><div class="place-name"><${TypeIcon} entry=${{ key: "/" }} /><div>
       <a class="row-link" href=${to("buckets", bucket.id, "files", { at: folder })}>${name}</a>
       ${" "}<${StateTags} bucket=${bucket} shown="unusual" />
-      <div class="soft small-text">${above.join(" / ")}</div></div></div></th>
+      <div class="soft small-text">${origin}</div></div></div></th>
     <td class="number">${isCounted ? bytes(bucket.bytes) : "–"}</td>
     <td class="number wide-only">${isCounted ? number(bucket.objects) : "–"}</td>
     <td class="wide-only"><${Limit} bucket=${bucket} /><${AccountQuota} bucket=${bucket} /></td></tr>`;

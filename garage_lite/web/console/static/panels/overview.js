@@ -8,7 +8,8 @@ import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { bytes, expectedEnd, number, percent, rate, relative, serverText, t } from "../texts.js";
 import { html, useState } from "../view.js";
-import { BackupSummary, fetchStatus, hasBackup, kitState, usePlaces } from "./settings/backup/summary.js";
+import { hasBackup } from "./settings/backup/second-copy.js";
+import { BackupSummary, fetchStatus, kitState, usePlaces } from "./settings/backup/summary.js";
 import { UnusedDisk } from "./settings/backup/unused-disk.js";
 
 const SPANS = ["hour", "day", "month"];

@@ -17,6 +17,9 @@ export const toast = (text, kind = "good") => void emit("toast", { id: ++last, t
 export const toastWithUndo = (text, undo) =>
   void emit("toast", { id: ++last, text, kind: "good", undo });
 
+/** Call this when the user begins something else, so that Ctrl+Z never takes back an earlier change. */
+export const withdrawUndo = () => emit("undo-withdrawn");
+
 /**
  * Run `action`, then show `done` on success or the error on failure. Return whether it succeeded.
  */
@@ -44,8 +47,7 @@ export function Toasts() {
     ),
   );
   useEvent("hashchange", () => keep(({ kind }) => kind !== "bad"));
-  // Ctrl+Z must never take back the change before the last one.
-  useEvent("job-starting", () => keep(({ undo }) => !undo));
+  useEvent("undo-withdrawn", () => keep(({ undo }) => !undo));
   const item = (one) =>
     html`<${Toast} key=${one.id} ...${one} close=${() => keep(({ id }) => id !== one.id)} />`;
   return html`<div class="toasts" role="status" aria-live="polite">${shown.map(item)}</div>`;
@@ -64,7 +66,7 @@ function Toast({ text, kind, undo, close }) {
   }, []);
   const undoOnce = () => {
     close();
-    withToast(undo);
+    undo();
   };
   useEvent("keydown", (event) => {
     const isUndoKey = (event.ctrlKey || event.metaKey) && !event.shiftKey && event.key === "z";

@@ -53,9 +53,10 @@ function addControls(viewer, texts, actions) {
  * `hasMore` says that further photos exist. `more()` requests them, and the caller passes them to
  * `update(photos, hasMore)`. `actions` maps the names of further buttons to functions of a photo
  * and the click.
+ * `pressed(photo, event)` gets each key.
  * `closed(photo)` is called with the last photo if the user closes the viewer.
  */
-export function openViewer({ photos, index, hasMore, more, texts, actions = {}, closed }) {
+export function openViewer({ photos, index, hasMore, more, texts, actions = {}, pressed, closed }) {
   const viewer = new PhotoSwipe({
     index,
     loop: false,
@@ -88,6 +89,7 @@ export function openViewer({ photos, index, hasMore, more, texts, actions = {}, 
   });
   viewer.on("keydown", (event) => {
     const { key, target } = event.originalEvent;
+    pressed?.(photos[viewer.currIndex], event.originalEvent);
     // On a video, the arrow keys seek.
     if (target.matches("video") && key.startsWith("Arrow")) event.preventDefault();
     else if (key === "Home" || key === "End") viewer.goTo(key === "End" ? photos.length - 1 : 0);

@@ -26,7 +26,7 @@ const MassChanges = lazy(
 const SECONDS = 30;
 const DISMISSED = "no backup dismissed";
 
-/** `isTop` says that the page is the list of all files, or the top folder of a bucket. */
+/** `isTop` says that the page is the list of all spaces, or the top folder of a bucket. */
 export function Notices({ isFiles, isTop, backup }) {
   const [pageWarning, setPageWarning] = useState(null);
   useEvent("page-warning", ({ detail }) => setPageWarning(detail));

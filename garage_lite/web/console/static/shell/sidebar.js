@@ -7,7 +7,7 @@ import { placeAddress, placeName, placeOf, usePlaces } from "../places.js";
 import { to } from "../router.js";
 import { sanitizeName, t } from "../texts.js";
 import { isReadOnly, user } from "../user.js";
-import { html } from "../view.js";
+import { html, useRef } from "../view.js";
 import { StorageCard } from "./storage-card.js";
 
 const LOGO = `${new URL("../icon.svg", import.meta.url).pathname}#logo`;
@@ -23,11 +23,7 @@ export function Sidebar({ panel, parts, query, backup }) {
   const openPlace = placeOf(places, openId, query.get("at") ?? "");
   const isInBin = Boolean(openId) && tab === "deleted";
   const isInFiles = panel === "buckets" && page !== "links" && !isInBin;
-  const withBin = places.filter(({ hasBin }) => hasBin);
-  const binPlace =
-    withBin.find((place) => place === openPlace) ??
-    withBin.find(({ id }) => id === openId) ??
-    withBin[0];
+  const binPlace = useBinPlace(places, openId, openPlace);
   const home = places.length === 1 && !hasMore ? placeAddress(places[0]) : to("buckets");
   const placeItem = (place) => html`<${Item} key=${place.id + place.folder} only="sidebar"
     icon=${place.isOwn ? "lock" : "folder"} text=${placeName(place)} href=${placeAddress(place)}
@@ -59,6 +55,16 @@ export function Sidebar({ panel, parts, query, backup }) {
       <${StorageCard} space=${space} status=${backup} />
       <${MoreButton} panel=${panel} />
     </nav>`;
+}
+
+/** Each place has a bin. Return the one that was open last, because its files were deleted last. */
+function useBinPlace(places, openId, openPlace) {
+  const last = useRef({});
+  if (openId) last.current = openPlace ?? { id: openId };
+  const { id, folder } = last.current;
+  const withBin = places.filter(({ hasBin }) => hasBin);
+  const ofBucket = withBin.filter((place) => place.id === id);
+  return ofBucket.find((place) => place.folder === folder) ?? ofBucket[0] ?? withBin[0];
 }
 
 /** `only` is "sidebar" or "bar" for an item that the other form of the navigation leaves out. */

@@ -1,4 +1,5 @@
 // The card in the sidebar: an administrator's last backup and free space, or a member's quota.
+import { hasBackup, useDisks } from "../panels/settings/backup/second-copy.js";
 import { Icon } from "../parts/icon.js";
 import { ProgressBar } from "../parts/status.js";
 import { to } from "../router.js";
@@ -7,18 +8,20 @@ import { user } from "../user.js";
 import { html } from "../view.js";
 
 /** Return {text, isGood} for a response of GetBackupStatus. */
-function backupSummary({ lastGood, destinations, inNoBackup }) {
+function backupSummary(status, disks) {
+  const { lastGood, destinations, inNoBackup } = status;
   if (!lastGood) return { text: t("shell.card_no_backup"), isGood: false };
-  const when = relative(-lastGood.ageSeconds);
-  if (inNoBackup.length) return { text: t("shell.card_partly", { when }), isGood: false };
-  const isKeptUp =
-    destinations.length > 0 && !destinations.some((each) => each.isOverdue || each.lastError);
-  return { text: t("shell.card_backed_up", { when }), isGood: isKeptUp };
+  const age = lastGood.ageSeconds;
+  const when = age < 60 ? t("shell.card_just_now") : relative(-age);
+  const text = t(inNoBackup.length ? "shell.card_partly" : "shell.card_backed_up", { when });
+  const isKeptUp = !destinations.some((each) => each.isOverdue || each.lastError);
+  return { text, isGood: isKeptUp && hasBackup(status, disks) };
 }
 
 /** `space` is {free, usedShare}, or null if that is unknown or a member has no quota. */
 export function StorageCard({ space, status }) {
-  const backup = status && backupSummary(status);
+  const disks = useDisks(status);
+  const backup = status && backupSummary(status, disks);
   if (!backup && !space) return null;
   const address = user.administrator ? to("overview") : to("buckets", "space");
   return html`<a class="storage-card sidebar-only" href=${address}>

@@ -2,11 +2,12 @@
 import { useQuery } from "../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../folder-jobs.js";
 import { Dialog, Form, Password } from "../../parts/dialog.js";
-import { FolderJob, Problems, toastDone } from "../../parts/folder-job.js";
+import { FolderJob, Problems } from "../../parts/folder-job.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
 import { bytes, sanitizeName, t } from "../../texts.js";
 import { html } from "../../view.js";
 import { Named } from "./browser/move-preview.js";
+import { toastDone } from "./browser/outcome.js";
 
 const NAMES_SHOWN = 6;
 const CONSEQUENCES = { Enabled: "deleting.versioned", Suspended: "deleting.suspended" };

@@ -21,7 +21,7 @@ import { adderTo, DropZone, useAddMenu } from "./browser/adding.js";
 import { commandsFor, entryMenu, selectedSubject, subjectOf } from "./browser/commands.js";
 import { useDragging } from "./browser/dragging.js";
 import { useExistingFolder } from "./browser/folder-names.js";
-import { useFoldersBySize } from "./browser/folder-size.js";
+import { BucketSize, useFoldersBySize } from "./browser/folder-size.js";
 import { useFolder } from "./browser/folder.js";
 import { isLost, ListingError } from "./browser/given.js";
 import { Grid } from "./browser/grid.js";
@@ -33,7 +33,6 @@ import { useSelection } from "./browser/selection.js";
 import { useShares } from "./browser/sharing-marks.js";
 import { Empty, ListEnd, Status } from "./browser/status.js";
 import { useOrder, useView } from "./browser/view-options.js";
-import { Size } from "./size.js";
 import { StateTags } from "./state.js";
 
 const Dialogs = lazy(() => withTexts(import("./browser/dialogs.js")), "Dialogs");
@@ -119,12 +118,13 @@ export function Tab({ bucket, query, reload }) {
         ${entries?.length > 0 && html`<${files.view === "grid" ? Grid : List} key=${at} files=${files} />`}
         ${listing.isEmpty && html`<${Empty} files=${files} hasHidden=${folder.hasHidden} />`}
         <${ListEnd} folder=${folder} />
-        ${!at && !search && entries && html`<${Summary} bucket=${bucket} />`}</div>
+        ${!at && !search && entries && html`<${Summary} bucket=${bucket} first=${entries[0]} />`}</div>
       <${Status} folder=${folder} search=${search} packing=${isPacking} />
     <//>
     ${isCovered && html`<${Dialogs} key="${dialog.name} ${dialog.resumption}" ...${dialog} ...${inDialog} />`}`;
 }
 
-const Summary = ({ bucket }) => html`<div class="row middle bucket-summary">
-  ${bucket.bytes + bucket.objects > 0 && html`<${Size} bucket=${bucket} />`}
+/** Each listing has a new `first` entry. */
+const Summary = ({ bucket, first }) => html`<div class="row middle bucket-summary">
+  ${first && "bytes" in bucket && html`<${BucketSize} bucket=${bucket} listing=${first} />`}
   <${StateTags} bucket=${bucket} shown="features" /></div>`;

@@ -1,6 +1,6 @@
 // Carries out the commands of a folder, and keeps the dialog or the viewer that is open over it.
 import { withTexts } from "../../../parts/lazy.js";
-import { withToast } from "../../../parts/toasts.js";
+import { withdrawUndo, withToast } from "../../../parts/toasts.js";
 import { mediaKind } from "../../../photos/kinds.js";
 import { useLayoutEffect, useRef, useState } from "../../../view.js";
 import { useBackToClose } from "./back.js";
@@ -49,6 +49,7 @@ export function useActions(bucket, at, changed) {
       setDialog(isViewer(before) ? resumedViewer(subject.entry) : {});
   };
   const open = async (name, subject) => {
+    if (name !== "preview") withdrawUndo();
     if (name !== "delete" && subject?.droppedOn === undefined) return show(name, subject);
     // A second click or key press does not start the same job again.
     const id = JSON.stringify([subject.keys, subject.everything]);

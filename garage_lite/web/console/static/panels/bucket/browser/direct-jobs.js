@@ -3,10 +3,10 @@
 // Each function returns whether it has dealt with the subject (see commands.js). If not, nothing
 // has changed, and the caller opens the dialog that asks the user.
 import { previewJob } from "../../../folder-jobs.js";
-import { runJob } from "../../../parts/folder-job.js";
 import { seesVersions } from "../../../user.js";
 import { isFolder } from "./folder.js";
 import { needsConsent } from "./move-preview.js";
+import { runJob } from "./outcome.js";
 
 /** A slip of the finger should not start a long job. */
 const DELETED_FILES_MAX = 100;

@@ -5,6 +5,7 @@ import { t } from "../../../texts.js";
 import { html } from "../../../view.js";
 import { subjectOf } from "./commands.js";
 import { contentOf } from "./content.js";
+import { EntryName, namePartsOf } from "./entry-name.js";
 import { opensAs } from "./file-types.js";
 import { isFolder, labelOf } from "./folder.js";
 import { EntryBox } from "./selection.js";
@@ -33,12 +34,11 @@ function targetOf({ bucket, open }, entry) {
 /** The link that opens an entry. `children` stand before its name. */
 export function EntryLink({ files, entry, children }) {
   const label = labelOf(entry.key, files.at);
-  // The subfolder of a search result is shortened before its name is.
-  const [, subfolder, name] = label.match(/^(.*\/(?=.))?(.*)$/s);
+  const { subfolder, end } = namePartsOf(label);
+  // A screen reader would put spaces between the parts of the name.
   return html`<a class="entry-link" data-opens draggable=${false} title=${label}
-    aria-label=${subfolder && label} ...${targetOf(files, entry)}>
-    ${children}<span class="entry-name">
-      ${subfolder && html`<span class="subfolder">${subfolder}</span>`}<span>${name}</span></span></a>`;
+    aria-label=${(subfolder || end) && label} ...${targetOf(files, entry)}>
+    ${children}<${EntryName} label=${label} /></a>`;
 }
 
 export const SelectBox = ({ files, entry }) => html`

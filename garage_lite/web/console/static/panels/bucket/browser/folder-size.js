@@ -47,15 +47,17 @@ export function besidesFiles({ oldBytes, deletedBytes }) {
   return t(oldBytes > deletedBytes ? "versions.plus_bin_and_old" : "versions.plus_bin", sizes);
 }
 
-/** Each listing has new `entry` objects, so a folder is counted again after a change. */
-export function FolderSize({ bucket, entry }) {
+/**
+ * Return a ref for an element, and the sizes of a folder once that element is in view. They are
+ * counted again when `listing` changes.
+ */
+function useMeasured(bucket, folder, listing) {
   const element = useRef(null);
   const [known, setTotal] = useState({});
-  const { files, size, oldBytes, isExact, error } = known;
   useEffect(() => {
     let controller;
     const count = async (signal) => {
-      const total = await measure(bucket.id, entry.key, signal).catch((failed) => ({
+      const total = await measure(bucket.id, folder, signal).catch((failed) => ({
         error: failed,
       }));
       if (signal.aborted) return;
@@ -73,7 +75,22 @@ export function FolderSize({ bucket, entry }) {
       observer.disconnect();
       controller?.abort();
     };
-  }, [entry]);
+  }, [listing]);
+  return [element, known];
+}
+
+/** The files of a whole bucket. Its own counter includes empty folders and old versions. */
+export function BucketSize({ bucket, listing }) {
+  const [element, known] = useMeasured(bucket, "", listing);
+  const { files, size, isExact } = known;
+  const text = () => `${isExact ? "" : "≈ "}${t("bucket.holds", { n: files, size: bytes(size) })}`;
+  return html`<p ref=${element} class="soft">${files > 0 && text()} ${besidesFiles(known)}</p>`;
+}
+
+/** Each listing has new `entry` objects, so a folder is counted again after a change. */
+export function FolderSize({ bucket, entry }) {
+  const [element, known] = useMeasured(bucket, entry.key, entry);
+  const { files, size, oldBytes, isExact, error } = known;
   const counted = () => `${t("browser.file_count", { n: files })} · ${bytes(size)}`;
   const unknown = error ? "?" : "…";
   return html`<span ref=${element} class="folder-size" title=${error ? errorText(error) : besidesFiles(known)}>

@@ -7,6 +7,7 @@ import { useLayoutEffect, useRef } from "../../../view.js";
 
 const ENTRIES = "main [data-key]";
 const TEXT_FIELD = "textarea, select, input:not([type=checkbox])";
+const COMMANDS = { Delete: "delete", F2: "rename" };
 
 const allEntries = () => [...document.querySelectorAll(ENTRIES)];
 
@@ -43,11 +44,11 @@ function destination(key, current) {
   return isVertical ? inNextLine(entries, at, step) : entries[at + step];
 }
 
-/** Return the name of the command for a key. A Mac has Command+Backspace for Delete. */
-function commandName({ key, metaKey, ctrlKey, shiftKey, repeat }) {
+/** Return "Delete" or "F2" for these keys. A Mac has Command+Backspace for Delete. */
+export function shortcutOf({ key, metaKey, ctrlKey, shiftKey, repeat }) {
   if (repeat || ctrlKey) return null; // A key that is held down must not delete one file after another.
-  if (key === "Delete" || (key === "Backspace" && metaKey)) return "delete";
-  return key === "F2" && !shiftKey ? "rename" : null;
+  if (key === "Delete" || (key === "Backspace" && metaKey)) return "Delete";
+  return key === "F2" && !shiftKey ? "F2" : null;
 }
 
 /** Act on a key, and return whether it has a meaning here. */
@@ -55,7 +56,7 @@ function pressed(event, selection, runCommand) {
   const { key, target, shiftKey } = event;
   const hasControl = event.ctrlKey || event.metaKey;
   const current = target.closest(ENTRIES);
-  const command = commandName(event);
+  const command = COMMANDS[shortcutOf(event)];
   if (command && runCommand) {
     runCommand(command, current?.dataset.key);
   } else if (hasControl && !shiftKey && key.toLowerCase() === "a") {

@@ -3,13 +3,14 @@
 import { hasBin } from "../../../api.js";
 import { isClean, previewJob, useFolderJob } from "../../../folder-jobs.js";
 import { Dialog, Field, Form, Password } from "../../../parts/dialog.js";
-import { FolderJob, Problems, toastDone } from "../../../parts/folder-job.js";
+import { FolderJob, Problems } from "../../../parts/folder-job.js";
 import { sanitizeName, t } from "../../../texts.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../../../view.js";
 import { typedFolder } from "./folder-names.js";
 import { FolderPicker } from "./folder-picker.js";
 import { baseName, isFolder, parentOf } from "./folder.js";
 import { consentTo, isBlocked, MovePreview, needsConsent } from "./move-preview.js";
+import { toastDone } from "./outcome.js";
 
 /** Check a typed path, and return it without spaces around its parts and without outer slashes. */
 function typedPath(text) {

@@ -4,6 +4,7 @@ import { openMenu } from "../../../parts/menu.js";
 import { Title } from "../../../parts/title.js";
 import { to } from "../../../router.js";
 import { sanitizeName, t } from "../../../texts.js";
+import { user } from "../../../user.js";
 import { html } from "../../../view.js";
 import { titleOf } from "../name.js";
 import { baseName, parentOf } from "./folder.js";
@@ -11,22 +12,25 @@ import { baseName, parentOf } from "./folder.js";
 /** With more folders above than this, those between the first and the last are in a menu. */
 const LINKS_MAX = 3;
 
-/** `top` is the name of the bucket's top folder. */
-export const folderName = (bucket, folder, top = titleOf(bucket)) =>
-  folder ? sanitizeName(baseName(folder).slice(0, -1)) || "/" : top;
+export const folderName = (bucket, folder) =>
+  folder ? sanitizeName(baseName(folder).slice(0, -1)) || "/" : titleOf(bucket);
 
-const foldersAbove = (folder) =>
-  folder ? [...foldersAbove(parentOf(folder)), parentOf(folder)] : [];
+const foldersAbove = (folder, top) =>
+  folder === top ? [] : [...foldersAbove(parentOf(folder), top), parentOf(folder)];
 
-/** Whether the sidebar leads to this folder, so that a phone needs no way further up. */
-const isPlace = ({ member }, at) =>
-  !at || (member?.folders.find(({ folder }) => at.startsWith(folder))?.folder ?? "") === at;
+/** Return the member's outermost folder that contains `at`, or else the top of the bucket. */
+const placeFolder = ({ member }, at) =>
+  member?.folders.find(({ folder }) => at.startsWith(folder))?.folder ?? "";
 
-/** `tab` is the view that the links open. `children` are shown below the title. */
-export function Path({ bucket, at, tab = "files", top, children }) {
-  const steps = foldersAbove(at).map((folder) => ({
+/** `tab` is "files" or "deleted". `children` are shown below the title. */
+export function Path({ bucket, at, tab = "files", children }) {
+  const place = placeFolder(bucket, at);
+  const isBin = tab === "deleted";
+  const nameOf = (folder) =>
+    isBin && folder === place ? t("shell.bin") : folderName(bucket, folder);
+  const steps = foldersAbove(at, isBin ? place : "").map((folder) => ({
     folder,
-    text: folderName(bucket, folder, top),
+    text: nameOf(folder),
     href: to("buckets", bucket.id, tab, { at: folder }),
   }));
   // `data-folder` makes a link a target for dragged files.
@@ -37,15 +41,14 @@ export function Path({ bucket, at, tab = "files", top, children }) {
     onClick=${(event) => openMenu(event, { title: t("browser.folders_above"), items: between })}>…</button>`;
   const links =
     steps.length > LINKS_MAX ? [link(steps[0]), ellipsis, link(steps.at(-1))] : steps.map(link);
+  // A phone has an arrow in place of the links. From a place, it leads to the list of places.
+  const toPlaces = !isBin && !user.start && { text: t("files.all"), href: to("buckets") };
+  const back = at === place ? toPlaces : { text: t("browser.parent"), href: steps.at(-1).href };
   return html`
-    ${
-      !isPlace(bucket, at) &&
-      html`<${HeaderButton} icon="back" text=${t("browser.parent")} href=${steps.at(-1).href}
-        style="phone-only leading" />`
-    }
+    ${back && html`<${HeaderButton} icon="back" ...${back} style="phone-only leading" />`}
     <div class="head-title">
       <div class="path">
         ${links.length > 0 && html`<nav aria-label=${t("files.path")}>${links}</nav>`}
-        <${Title} key=${at}>${folderName(bucket, at, top)}<//></div>
+        <${Title} key=${at}>${nameOf(at)}<//></div>
       ${children}</div>`;
 }

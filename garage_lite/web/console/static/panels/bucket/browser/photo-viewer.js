@@ -7,9 +7,16 @@ import { t } from "../../../texts.js";
 import { isReadOnly } from "../../../user.js";
 import { html, useEffect, useLayoutEffect, useRef } from "../../../view.js";
 import { photoOf } from "./content.js";
+import { shortcutOf } from "./keyboard.js";
 
 const TEXTS = `actions close denied download failed full_screen gone logged_out next no_heic
   no_image no_video not_loaded previous share zoom`.split(/\s+/);
+
+/** F2 and Delete act on the photo, as its menu says. */
+function runShortcut({ items }, event) {
+  const shortcut = shortcutOf(event);
+  if (shortcut) items.find((item) => item?.shortcut === shortcut)?.run();
+}
 
 /**
  * The viewer after one of its dialogs, once the folder is up to date. If `object` has gone, it shows
@@ -61,6 +68,7 @@ export function PhotoViewer({ bucket, object, folder, open, menuOf, close }) {
           ...(!isReadOnly() && { share: ({ entry }) => open("share", entry) }),
           actions: ({ entry }, click) => openMenu(click, menuOf(entry)),
         },
+        pressed: ({ entry }, event) => runShortcut(menuOf(entry), event),
         closed: close,
       });
     };

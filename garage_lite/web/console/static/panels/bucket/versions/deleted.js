@@ -3,6 +3,7 @@ import { useJobEnd } from "../../../folder-jobs.js";
 import { HeaderButton, HeaderSearch, MenuButton } from "../../../parts/header.js";
 import { Icon } from "../../../parts/icon.js";
 import { More } from "../../../parts/list.js";
+import { openMenu } from "../../../parts/menu.js";
 import { Notice, Spinner, Tag } from "../../../parts/status.js";
 import { placeAddress, placeName, placeOf, usePlaces } from "../../../places.js";
 import { go, to } from "../../../router.js";
@@ -119,7 +120,7 @@ function Header({ bucket, scope: { folder, search, deletion }, isHidden }) {
   const submit = (text) =>
     go("buckets", bucket.id, "deleted", { at: folder, search: text.trim(), deletion });
   return html`<header class="page-head" hidden=${isHidden}>
-    <${Path} bucket=${bucket} at=${folder} tab="deleted" top=${t("shell.bin")} />
+    <${Path} bucket=${bucket} at=${folder} tab="deleted" />
     <${HeaderSearch} label=${t("browser.search_bin")} value=${typed} setValue=${setTyped} submit=${submit} /></header>`;
 }
 
@@ -176,7 +177,26 @@ function Row({ bucket, folder, row, mayRestore, selection, restore, showHistory 
     deletion: !row.isCounting && deletion,
   });
   const box = html`<${EntryBox} selection=${selection} entry=${row} name=${name} disabled=${row.isCounting} />`;
-  return html`<li data-key=${row.key} data-selected=${selection.has(row.key) && mayRestore ? "" : null}>
+  const showMenu = (event) => {
+    const items = [
+      mayRestore &&
+        !row.isCounting && {
+          icon: "up",
+          text: t("versions.restore"),
+          run: () => restore({ keys: [row.key] }),
+        },
+      !isFolder(path) && {
+        icon: "history",
+        text: t("versions.history"),
+        run: () => showHistory(path),
+      },
+    ];
+    if (!items.some(Boolean)) return;
+    event.preventDefault();
+    openMenu({ x: event.clientX, y: event.clientY }, { title: name, items });
+  };
+  return html`<li data-key=${row.key} onContextMenu=${showMenu}
+    data-selected=${selection.has(row.key) && mayRestore ? "" : null}>
     <div class="bin-entry">
       <span class="kind-cell"><${TypeIcon} entry=${{ key: path, size: row.size }} />${mayRestore && box}</span>
       <div>${

@@ -1,11 +1,12 @@
 // The state of the backups in brief, for the overview. Its list of problems shows their errors.
-import { read, request, useQuery } from "../../../api.js";
+import { read } from "../../../api.js";
 import { emit } from "../../../events.js";
 import { Job } from "../../../parts/job.js";
 import { Notice, Tag } from "../../../parts/status.js";
 import { to } from "../../../router.js";
 import { bytes, dateTime, duration, percent, relative, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
+import { useDisks } from "./second-copy.js";
 
 const NAMES_MAX = 20;
 
@@ -27,21 +28,12 @@ export async function kitState() {
 /** Return what the console knows about the disk of each folder, by address. Destinations that would
  * have the same title get `sharesTitle`. */
 export function usePlaces(status) {
-  const folders = (status?.destinations ?? []).filter(({ kind }) => kind === "folder");
-  const state = JSON.stringify(folders.map(({ destination, lastError }) => [destination, Boolean(lastError)]));
-  const places = { ...useQuery(async () => (folders.length ? request("/api/backup/places") : {}), [state]).data };
+  const places = { ...useDisks(status) };
   const titles = (status?.destinations ?? []).map((each) => [each.destination, titleOf(each, places[each.destination])]);
   for (const [address, title] of titles) {
     if (titles.filter((other) => other[1] === title).length > 1) places[address] = { ...places[address], sharesTitle: true };
   }
   return places;
-}
-
-/** Return whether all buckets are in a backup on another disk, or undefined until that is known. */
-export function hasBackup(status, places) {
-  const made = status?.destinations.filter(({ lastGood }) => lastGood);
-  if (!made || made.some(({ kind, destination }) => kind === "folder" && !places[destination])) return undefined;
-  return !status.inNoBackup.length && made.some(({ destination }) => !places[destination]?.sharesDisk);
 }
 
 /** Return a destination's name for people, such as "Disk WD Elements". */
