@@ -54,7 +54,8 @@ def check_reading(visitor, bucket):
     (listed,) = (each for each in visitor.ask("GET", "/v2/ListBucketsInfo") if each["id"] == bucket)
     assert listed["objects"] == visitor.ask("GET", "/v2/GetBucketInfo", id=bucket)["objects"] == 2
     assert visitor.ask("GET", "/v2/GetBucketVersionUsage", bucketId=bucket)["oldVersions"] == 2
-    assert bucket in [each["id"] for each in visitor.ask("GET", "/api/places")["places"]]
+    places = visitor.ask("GET", "/api/places", bucket=bucket)["places"]
+    assert bucket in [each["id"] for each in places]
     assert len(visitor.ask("GET", path, prefix="a/")["objects"]) == 2
     assert visitor.ask("GET", "/api/search", search="big")["buckets"][bucket]["total"] == 1
     assert b"a/big" in visitor.call("GET", f"{path}/sorted", folder="a/", sort="size").body

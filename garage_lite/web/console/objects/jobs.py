@@ -163,8 +163,6 @@ def _with_targets(ctx: RequestContext, fields: dict[str, Any]) -> Selection:
 async def _transferred(
     ctx: RequestContext, fields: dict[str, Any], target: Files, *, is_same_bucket: bool
 ) -> Selection:
-    if "targets" in fields:
-        return _with_targets(ctx, fields)
     (keys, folder, search), to = _chosen(ctx, fields), _folder(ctx, fields.get("to"), "to")
     name = None if fields.get("name") is None else key_from(fields["name"])
     if name is not None and (folder is not None or len(keys) > 1 or b"/" in name):
@@ -194,6 +192,14 @@ async def _named_items(files: Files, chosen: Selection, limit: int) -> Sequence[
     return () if page.next else [Item(key, new) for key in keys if (new := chosen.target_of(key))]
 
 
+async def _by_name_if_possible(files: Files, chosen: Selection) -> Selection:
+    """Undo can tell moved entries from the destination's own only if they are selected by name."""
+    if not (chosen.is_contents and files.rights.may_list(chosen.items[0].source, deep=True)):
+        return chosen
+    items = await _named_items(files, chosen, MOVED_ITEMS_MAX)
+    return Selection(tuple(items)) if items else chosen
+
+
 async def _with_free_names(items: Sequence[Item], target: Files) -> Selection:
     """The names are chosen before the job starts, so that grants and links follow to them."""
     used, free = {item.target.removesuffix(b"/") for item in items}, []
@@ -209,6 +215,15 @@ async def _with_free_names(items: Sequence[Item], target: Files) -> Selection:
     return Selection(tuple(free))
 
 
+def _deleted(ctx: RequestContext, files: Files, fields: dict[str, Any]) -> Selection:
+    if fields.get("toBin") and not has_bin(files):
+        raise AdminError("InvalidRequest", ctx.t("folders.no_bin"))
+    keys, folder, search = _chosen(ctx, fields)
+    if folder is None:
+        return Selection.of_keys(keys)
+    return Selection.of_contents(folder, search, keys)
+
+
 async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) -> Request:
     if fields.get("kind") not in list(Kind):
         raise _invalid(ctx, "kind")
@@ -218,22 +233,18 @@ async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) ->
         deleted = _bin_selection(ctx, fields)
         return asked(source, Selection(tuple(map(Item, deleted.prefixes))), deleted=deleted)
     if kind is Kind.DELETE:
-        if fields.get("toBin") and not has_bin(files):
-            raise AdminError("InvalidRequest", ctx.t("folders.no_bin"))
-        keys, folder, search = _chosen(ctx, fields)
-        if folder is None:
-            return asked(source, Selection.of_keys(keys))
-        return asked(source, Selection.of_contents(folder, search, keys))
+        return asked(source, _deleted(ctx, files, fields))
     target = await files_in(ctx, str(fields["bucket"])) if "bucket" in fields else files
-    chosen = await _transferred(ctx, fields, target, is_same_bucket=target.bucket.id == source)
+    if "targets" in fields:
+        chosen = _with_targets(ctx, fields)
+    else:
+        chosen = await _transferred(ctx, fields, target, is_same_bucket=target.bucket.id == source)
     if fields.get("keepBoth") is True:
         if not (items := await _named_items(files, chosen, KEYS_MAX)):
             raise bad_request(ctx.t("folders.both_by_name"))
         chosen = await _with_free_names(items, target)
-    elif fields.get("withUndo") and files.rights.may_list(chosen.items[0].source, deep=True):
-        # Only entries that are selected by name can be told from the destination's own.
-        items = await _named_items(files, chosen, MOVED_ITEMS_MAX)
-        chosen = Selection(tuple(items)) if items else chosen
+    elif fields.get("withUndo"):
+        chosen = await _by_name_if_possible(files, chosen)
     replace, skip = (fields.get(name) is True for name in ("replace", "skip"))
     whole = asked(target.bucket.id, chosen, replace, skip, access_choice(ctx, fields))
     return await _apart_from_target(ctx, files, whole) if whole.target == source else whole

@@ -101,6 +101,16 @@ def test_undo_of_a_deletion_keeps_a_newer_file_and_survives_a_restart(node):
     assert space.user.ask("GET", space.at)["folders"] == ["empty/"]
 
 
+def test_undo_brings_back_a_locked_and_encrypted_file(node):
+    space = Space(node)
+    retention = {"mode": "COMPLIANCE", "days": 1}
+    node.asked("SetBucketObjectLock", {"bucketId": space.id, "defaultRetention": retention})
+    node.asked("SetBucketEncryption", {"bucketId": space.id, "enabled": True})
+    space.write("a", b"a")
+    space.undo(space.do("delete", keys=["a"], toBin=True))
+    assert space.files() == unchanged("a")
+
+
 @pytest.mark.parametrize("was_versioned", [False, True])
 def test_without_a_bin_a_deletion_into_the_bin_is_refused(node, was_versioned):
     space = Space(node, "a", "b", with_bin=was_versioned)
