@@ -92,13 +92,13 @@ def test_each_kind_of_folder_remembers_its_view(browser, home):
         log_in(page, home)
         page.get_by_role("link", name="Camera").click()
         expect(page.locator(".wall > li")).to_have_count(9)
-        page.reload()
         expect(page.locator("main img").first).to_be_visible()
         sizes = page.evaluate(
             "performance.getEntriesByType('resource').map(e => [e.name, e.encodedBodySize])"
         )
         total = sum(size for name, size in sizes if "/static/" in name)
         assert total <= FOLDER_BYTES_MAX, (total, sizes)
+        assert all(size for name, size in sizes if name.endswith(".js")), "cached, so not counted"
         page.get_by_role("button", name="List", exact=True).click()
         page.reload()
         expect(page.get_by_role("row").filter(has_text="IMG_0.jpg")).to_be_visible()
