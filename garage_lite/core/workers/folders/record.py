@@ -69,6 +69,8 @@ class Request(NamedTuple):
     """The files that a restore brings back. The items of `chosen` are then its prefixes."""
     is_repeat: bool = False
     """Whether a file counts as copied if its new name has the same content."""
+    to_bin: bool = False
+    """Whether the person has agreed only to a deletion into the bin."""
 
     @property
     def has_targets(self) -> bool:

@@ -4,7 +4,7 @@ A job acts on the files that a person has selected and confirmed. It goes throug
 decides each file by that person's rights at that moment.
 
 - A deletion deletes the files that have not been written since the confirmation. They go to the
-  bin if the bucket has one.
+  bin if the bucket has one. A deletion that was meant for the bin stops if the bucket loses it.
 - A move takes a file from its old name only once the file is at its new name.
 - A move or copy replaces a different file only if the person chose `replace`, and only if neither
   file has been written since the confirmation.
@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import takewhile
 from typing import Final, NamedTuple, TypeVar
 
-from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.errors import GarageLiteError, InvalidBucketState
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.access.actions import LIST_VERSIONS
 from garage_lite.core.model.accounts import CREATOR
@@ -38,6 +38,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions.deleted import DeletedObject, DeletedPosition
 from garage_lite.core.table.version_history import TOP, decode_versions
 from garage_lite.core.tasks import TimeSlice
+from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.record import Cost, Kind, Position, Record
 from garage_lite.core.workers.folders.rules import Failure
 
@@ -417,6 +418,11 @@ class Deletion(Task):
         return Cost()
 
     async def act(self, entries: Sequence[Entry], *, is_retry: bool) -> list[Failure | None]:
+        has_bin = self.files.bucket.versioning.value == Versioning.ENABLED
+        if self._request.to_bin and not has_bin:
+            raise InvalidBucketState(
+                coded("folder_job.no_bin", "Deleted files no longer go to the bin here.")
+            )
         return [*await self.files.delete_older([each.key for each in entries], self._record)]
 
 

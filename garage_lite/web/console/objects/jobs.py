@@ -14,7 +14,7 @@ A request has `kind`, and either `keys` or `everything`: {folder, search, except
                  and `access` is "follows" or "ends" for the grants and links that are in doubt.
                  `keepBoth` adds a number to each selected file or folder whose name is taken.
                  `targets` has the whole new name of each of `keys`, in place of `to`.
-    delete       `toBin` refuses the request unless the bucket has a bin.
+    delete       `toBin` refuses the request, or stops the job, unless the bucket has a bin.
     restore      `deletions` names the row of the bin for each of `keys` or `except`. Without it,
                  `period` limits `keys` to what was deleted in [first, last], in ms. `deletion`
                  limits `everything` to one deletion.
@@ -233,7 +233,7 @@ async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) ->
         deleted = _bin_selection(ctx, fields)
         return asked(source, Selection(tuple(map(Item, deleted.prefixes))), deleted=deleted)
     if kind is Kind.DELETE:
-        return asked(source, _deleted(ctx, files, fields))
+        return asked(source, _deleted(ctx, files, fields), to_bin=bool(fields.get("toBin")))
     target = await files_in(ctx, str(fields["bucket"])) if "bucket" in fields else files
     if "targets" in fields:
         chosen = _with_targets(ctx, fields)

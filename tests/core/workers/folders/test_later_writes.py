@@ -1,9 +1,12 @@
 """Tests what a move or copy replaces, and when a further one counts as its repetition."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
+from garage_lite.core.crdt import Lww
+from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.objects.requests import WriteCondition
@@ -58,6 +61,21 @@ async def test_continuing_a_stopped_move_is_no_new_confirmation(h):
     await h.jobs.start(rest, confirmed=Moment(*_rest(job)["confirmed"]))
     assert problems(await h.ended(rest)) == {"a/3": "newer", "a/4": "newer"}
     assert (await h.files())["b/5"] == "a/5"
+
+
+@pytest.mark.parametrize("to_bin", [True, False])
+@simulated
+async def test_a_deletion_into_the_bin_stops_when_the_bin_ends(h, to_bin):
+    """These files are older than the bin, so a deletion without it would be permanent."""
+    h.bucket = BUCKET
+    await h.put("a/1", "a/2", "a/3")
+    await h.store_bucket(replace(BUCKET, versioning=Lww(10, int(Versioning.ENABLED))))
+    job, go_on = await h.paused("delete", "a/", to_bin=to_bin)
+    await h.store_bucket(replace(BUCKET, versioning=Lww(20, int(Versioning.SUSPENDED))))
+    go_on.set()
+    await h.ended(job)
+    assert list(await h.files()) == (["a/2", "a/3"] if to_bin else [])
+    assert job.message == ("Deleted files no longer go to the bin here." if to_bin else "")
 
 
 def merges(h, *names, kind="move"):

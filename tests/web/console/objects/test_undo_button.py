@@ -124,6 +124,16 @@ def test_without_a_bin_a_deletion_into_the_bin_is_refused(node, was_versioned):
     assert space.files() == unchanged("a")
 
 
+def test_a_job_remembers_that_it_deletes_into_the_bin(node):
+    """A stored job stops if the bin ends before it does (tests/core/workers/folders)."""
+    space = Space(node, "a")
+    fields = {"kind": "delete", "keys": ["a"], "toBin": True}
+    job = space.user.ended(space.user.ask("POST", f"{space.at}/jobs", fields)["job"])
+    (report,) = node.directory.rglob(f"folder-reports/*{job['id']}*")
+    assert b'"to_bin": true' in report.read_bytes()
+    space.user.ask("DELETE", f"/api/jobs/{job['id']}")
+
+
 def test_someone_who_can_not_see_the_bin_gets_no_undo(node):
     space = Space(node, "ours/a", "ours/b")
     member = space.member("ours/")
