@@ -18,6 +18,8 @@ from tests.web.console.visitor import new_member
 
 LEVEL_3_RELEASE = "cd694862"
 """It has accounts, but no folder jobs, and no links that follow a rename."""
+JOB_DROPPING_RELEASE = "b6d50217"
+"""It deletes the record of a job with a field that it doesn't know, such as a move's `seen`."""
 HOLD = """
 import asyncio
 from garage_lite.core.workers.folders.tasks import Transfer
@@ -30,6 +32,7 @@ Transfer._act = held
 """
 """Keeps the move of Half/ from finishing."""
 CONTENTS = [noise("first", 5000), noise("second", 5000)]
+HALF_MOVED = ("Half/a", "Half/b", "Whole/a", "Whole/b")
 
 
 class Family(FeatureDataset):
@@ -62,8 +65,8 @@ class Family(FeatureDataset):
         made = self.ada.ask("POST", f"{self.route}/links", fields | {"password": ""}, key=key)
         return urlsplit(made["url"]).path
 
-    def rename(self, old, new):
-        fields = {"kind": "move", "keys": [old], "to": "", "name": new}
+    def rename(self, old, new, **choices):
+        fields = {"kind": "move", "keys": [old], "to": "", "name": new, **choices}
         return self.ada.ask("POST", f"{self.route}/jobs", fields)["job"]
 
     def status(self, method, path, **fields):
@@ -122,6 +125,19 @@ def check_limits(family):
         assert not any(family.may_remove(user, f"{folder}new") for folder in folders)
 
 
+def repeat_dropped_move(family):
+    """Check that the move has stopped with each file under one name, and start it again."""
+    assert "running" not in [job["state"] for job in family.ada.ask("GET", "/api/jobs")]
+    readable = [key for key in HALF_MOVED if family.may_read("mia", key)]
+    assert readable == ["Half/b", "Whole/a"]
+    check_limits(family)
+    # `check_limits` has put a file with the same name into both folders.
+    job = family.ada.ended(family.rename("Half/", "Whole", replace=True))
+    assert job["state"] == "finished", job
+    family.put("Half/private")
+    assert not family.may_read("mia", "Half/private")
+
+
 @pytest.mark.parametrize("release", releases_from("0.2.0"))
 def test_the_release_reads_everything_and_gives_no_more(release, tmp_path, tmp_path_factory):
     node = TreeNode(tmp_path / "node", copies=1)
@@ -160,7 +176,11 @@ def test_the_release_reads_everything_and_gives_no_more(release, tmp_path, tmp_p
         restart(ROOT)
         revoked = link_statuses()[-len(links) :]
         assert revoked == [404] * len(links)
+        if release == JOB_DROPPING_RELEASE:
+            repeat_dropped_move(family)
         until(lambda: family.may_read("mia", "Whole/b"), log=node.log_tail)
+        moved = [version for version in family.versions() if version[0] in HALF_MOVED]
+        assert moved == [(key, each) for key in ("Whole/a", "Whole/b") for each in CONTENTS[::-1]]
         check_limits(family)
     finally:
         node.kill()
