@@ -589,7 +589,7 @@ class Appliance:
             return
         if self._files.exists(f"{config.metadata_dir}/metalog"):
             text = (
-                "The disk holds the data of a node of another cluster. Continue with that node to"
+                "The disk holds the data of a box of another cluster. Continue with that box to"
                 " see its files. Erase the disk in the wizard only if you need none of them."
             )
             raise HoldsOtherNode(coded("pairing.other_node", text))

@@ -15,7 +15,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from garage_lite.web.server_messages import translated_values
+from garage_lite.web.server_messages import console_message, translate_message, translated_values
 
 LANGUAGES: Final = {"en": "English", "fr": "Français"}
 LANGUAGE_COOKIE: Final = "gl_lang"
@@ -36,18 +36,24 @@ def texts(language: str, file: str = "*") -> Mapping[str, str]:
 def translate(language: str, key: str, **values: object) -> str:
     """Return the message for `key` with its placeholders filled. Raises KeyError if it is
     unknown."""
+    values = translated_values(language, values, translate_message)
+    return _filled(texts(language), language, key, values)
+
+
+def console_text(language: str, key: str, **values: object) -> str:
+    """Like `translate`, with the console's words in the server's messages among the values."""
+    values = translated_values(language, values, console_message)
     return _filled(texts(language), language, key, values)
 
 
 def english(file: str, key: str, **values: object) -> str:
     """Like `translate`, for a node whose console may be unused. It loads only one file."""
-    return _filled(texts("en", file), "en", key, values)
+    return _filled(texts("en", file), "en", key, translated_values("en", values, translate_message))
 
 
 def _filled(known: Mapping[str, str], language: str, key: str, values: dict[str, object]) -> str:
     if f"{key}.other" in known:
         key += ".one" if is_singular(language, values["n"]) else ".other"
-    values = translated_values(language, values)
     return re.sub(r"\{(\w+)\}", lambda match: str(values[match[1]]), known[key])
 
 

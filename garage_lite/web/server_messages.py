@@ -8,6 +8,10 @@ both without the final period. `{}` stands for a value. Where the translation ha
 value is itself a message and is translated too. `{1}` accepts only a single word. Text that the
 catalog does not know stays English, so that a cause is never hidden.
 
+English has catalogs too, because the console says "box" and "space" where the APIs, commands and
+logs say "node" and "bucket". They list only the messages that need other words, and those that put
+such a message in parentheses. Only `console_message` uses them.
+
 This is the only translator of such messages. The console's scripts get the translations of a
 response's messages together with that response (`messages_in`, `translations`).
 """
@@ -35,7 +39,10 @@ _MESSAGE_FIELD: Final = re.compile(
     re.IGNORECASE,
 )
 """The ends of the names of the fields in which the console shows messages without a code."""
+_NEVER_MESSAGES: Final = frozenset({int, float, bool, type(None)})
 _NODE_ID_LENGTH: Final = 64
+_MESSAGE_VALUES: Final = ("reason", "why")
+"""The names of the values that are messages themselves."""
 _BREAK: Final = re.compile(r"[.:] ")
 _PLACEHOLDER: Final = re.compile(r"\{[*1]?\}")
 _VALUES: Final = {"{}": ".*?", "{*}": ".*?", "{1}": r"\S+"}
@@ -48,8 +55,6 @@ _QUOTES: Final = {"en": "“\\1”", "fr": "«\u00a0\\1\u00a0»"}
 @cache
 def catalog(language: str) -> dict[str, str]:
     """Return the translations by English message, the most specific message first."""
-    if language == "en":
-        return {}
     found: dict[str, str] = json.loads((DIRECTORY / f"{language}.json").read_text("utf-8"))
     return dict(sorted(found.items(), key=lambda entry: -len(entry[0].replace("{}", ""))))
 
@@ -57,31 +62,39 @@ def catalog(language: str) -> dict[str, str]:
 @cache
 def coded_catalog(language: str) -> dict[str, str]:
     """Return the translations by code."""
-    path = DIRECTORY / f"{language}-codes.json"
-    return {} if language == "en" else dict(json.loads(path.read_text("utf-8")))
-
-
-def translated_values(language: str, values: Mapping[str, object]) -> dict[str, object]:
-    """Translate those of a text's values that are messages themselves."""
-    return {
-        name: translate_message(language, value if isinstance(value, str) else str(value))
-        if name in ("reason", "why")
-        else value
-        for name, value in values.items()
-    }
+    return dict(json.loads((DIRECTORY / f"{language}-codes.json").read_text("utf-8")))
 
 
 def translate_message(language: str, message: str) -> str:
-    """Return `message` in `language`, with quotation marks in place of backticks."""
+    """Like `console_message`, for commands, alerts and the status page. English keeps its words,
+    and loads no catalog."""
+    return _quoted(language, message) if language == "en" else console_message(language, message)
+
+
+def console_message(language: str, message: str) -> str:
+    """Return `message` as the console says it, with quotation marks in place of backticks."""
     if isinstance(message, CodedText) and message.code in coded_catalog(language):
-        text = _COMMAND.sub(_QUOTES[language], coded_catalog(language)[message.code])
-        values = translated_values(language, message.values)
+        text = _quoted(language, coded_catalog(language)[message.code])
+        values = translated_values(language, message.values, console_message)
         with suppress(KeyError):  # Another release may give this code other values.
-            return text.format_map({name: _grouped(value) for name, value in values.items()})
-    is_short = len(message) <= CHARACTERS_MAX and len(_BREAK.findall(message)) <= CLAUSES_MAX
-    if language != "en" and is_short:
+            return text.format_map({name: _grouped(language, v) for name, v in values.items()})
+    if isinstance(message, CodedText) and language == "en":
+        message = _with_console_causes(message)
+    if len(message) <= CHARACTERS_MAX and len(_BREAK.findall(message)) <= CLAUSES_MAX:
         message = _by_wording(language, message)
-    return _COMMAND.sub(_QUOTES[language], message)
+    return _quoted(language, message)
+
+
+def translated_values(
+    language: str, values: Mapping[str, object], translate: Callable[[str, str], str]
+) -> dict[str, object]:
+    """Apply `translate` to those of a text's values that are messages themselves."""
+    return {
+        name: translate(language, value if isinstance(value, str) else str(value))
+        if name in _MESSAGE_VALUES
+        else value
+        for name, value in values.items()
+    }
 
 
 def messages_in(document: object, *, is_message: bool = False) -> Iterator[str]:
@@ -92,29 +105,56 @@ def messages_in(document: object, *, is_message: bool = False) -> Iterator[str]:
         for each in document:
             yield from messages_in(each, is_message=is_message)
     elif isinstance(document, dict):
+        is_worker = "queueLength" in document
         for name, each in document.items():
+            # Every response is searched, and a listing has thousands of these values.
+            if type(each) in _NEVER_MESSAGES:
+                continue
             is_of_node = is_message and len(str(name)) == _NODE_ID_LENGTH
-            is_of_worker = name == "name" and "queueLength" in document
-            is_field = is_of_node or is_of_worker or bool(_MESSAGE_FIELD.search(str(name)))
-            yield from messages_in(each, is_message=is_field)
+            is_field = is_of_node or (is_worker and name == "name") or _is_message_field(name)
+            if is_field or type(each) is not str:
+                yield from messages_in(each, is_message=is_field)
+
+
+@lru_cache(maxsize=512)
+def _is_message_field(name: object) -> bool:
+    return bool(_MESSAGE_FIELD.search(str(name)))
 
 
 def translations(
     language: str, messages: Iterable[str], is_late: Callable[[], bool] = bool
 ) -> dict[str, str]:
-    """Return the translations that differ from the English, by the English text. Once `is_late`,
-    the remaining messages without a code are left out."""
+    """Return the translations that differ from the English, by the English text.
+
+    The scripts replace backticks themselves, so that is no difference. Once `is_late`, the
+    remaining messages without a code are left out.
+    """
     found = {}
     # The same text may be there with and without its code, and the last translation counts.
     for message in sorted(messages, key=lambda each: isinstance(each, CodedText)):
         if isinstance(message, CodedText) or not is_late():
-            found[message] = translate_message(language, message)
-    return {english: text for english, text in found.items() if text != english}
+            found[message] = console_message(language, message)
+    return {english: text for english, text in found.items() if text != _quoted(language, english)}
 
 
-def _grouped(value: object) -> object:
-    """Write a number with the French separator of thousands."""
-    return f"{value:,}".replace(",", "\u202f") if isinstance(value, int) else value
+def _quoted(language: str, text: str) -> str:
+    return _COMMAND.sub(_QUOTES[language], text)
+
+
+def _grouped(language: str, value: object) -> object:
+    """Write a number with the French separator of thousands. English keeps it as it was raised."""
+    if language == "fr" and isinstance(value, int):
+        return f"{value:,}".replace(",", "\u202f")
+    return value
+
+
+def _with_console_causes(message: CodedText) -> str:
+    """Reword the causes within an English message that has no entry. They may have a code."""
+    text: str = message
+    for name in _MESSAGE_VALUES:
+        if isinstance(cause := message.values.get(name), str):
+            text = text.replace(cause, console_message("en", cause))
+    return text
 
 
 @lru_cache(maxsize=512)

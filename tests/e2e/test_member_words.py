@@ -1,25 +1,22 @@
-"""Tests that a member never reads the word "bucket", which French uses too."""
+"""Tests that a member reads "box" and "space" on every screen, and in the server's messages."""
 
-import json
 import re
 
 import pytest
 from playwright.sync_api import expect
 
-from garage_lite.web.i18n import DIRECTORY, texts
 from tests.e2e.browser import opened
 from tests.e2e.client import Client
 from tests.support.waiting import until
 
-WORD = re.compile(r"(?<![{\w-])buckets?\b(?![}-])", re.I)
-"""It leaves out placeholders and names such as my-bucket."""
+WORD = re.compile(r".{0,40}\b(?:bucket|node|nœud)s?\b.{0,40}", re.I)
 _READABLE = """() => [document.title, document.body.textContent,
   ...[...document.querySelectorAll("*")].flatMap((each) =>
     ["title", "aria-label", "placeholder", "alt"].map((name) => each.getAttribute(name)))].join()"""
-_TRANSLATE = """async ([name, inputs]) => {
-  const texts = await import("/static/texts.js");
-  await texts.loadPanelTexts();
-  return inputs.map((each) => texts[name](each, { name: "the bucket list" }));
+_REFUSAL = """async () => {
+  const { request } = await import("/static/api.js");
+  const error = await request("/v2/GetBucketInfo?globalAlias=my-bucket").catch((each) => each);
+  return [error.message, error.text];
 }"""
 
 
@@ -59,7 +56,7 @@ def check(page):
     until(lambda: not page.pending, sleep=lambda seconds: page.wait_for_timeout(1000 * seconds))
     page.evaluate("new Promise((drawn) => requestAnimationFrame(() => setTimeout(drawn, 100)))")
     expect(page.locator(".spinner")).to_have_count(0)
-    assert not re.findall(".{0,40}bucket.{0,40}", page.evaluate(_READABLE), re.I), page.url
+    assert not WORD.findall(page.evaluate(_READABLE)), page.url
 
 
 def linked_routes(page):
@@ -126,23 +123,13 @@ def test_the_menu_of_the_navigation(own, node):
     read_and_leave(own)
 
 
-def test_every_text_and_server_message(own, language):
-    """A walk can't provoke every toast and error, so this translates all that there are."""
-    keys = [key for key in texts(language) if not key.startswith(("logged.", "action."))]
-    shown = own.evaluate(_TRANSLATE, ["t", keys])  # The audit log and remedies are not for members.
-    assert [each for each in shown if WORD.search(each.replace("the bucket list", ""))] == []
-    catalog = json.loads((DIRECTORY / "server/fr.json").read_text())
-    codes = json.loads((DIRECTORY / "server/fr-codes.json").read_text())
-    messages = [*catalog] if language == "en" else [*catalog.values(), *codes.values()]
-    # The server appends advice to the sentence that names the cause.
-    shown = own.evaluate(_TRANSLATE, ["serverText", [f"No. {each}" for each in messages]])
-    assert [each for each in shown if WORD.search(each)] == []
+def test_a_refusal_of_the_server_is_reworded_only_for_display(own, language):
+    """tests/web/test_console_wording.py checks the wording of all other messages."""
+    shown = {"en": "Space not found: my-bucket", "fr": "Espace introuvable\xa0: my-bucket"}
+    assert own.evaluate(_REFUSAL) == ["Bucket not found: my-bucket", shown[language]]
 
 
-def test_the_grammar_is_right_and_names_stay(own, language):
-    expected = {
-        "en": {"The bucket's quota. Buckets": "The space's quota. Spaces"},
-        "fr": {"Le bucket, du bucket, ce bucket.": "L’espace, de l’espace, cet espace."},
-    }[language] | {name: name for name in ("my-bucket", "bucket.jpg", "a/bucket", "“a bucket b”")}
-    assert own.evaluate(_TRANSLATE, ["serverText", [*expected]]) == [*expected.values()]
-    assert "the bucket list" in own.evaluate(_TRANSLATE, ["t", ["browser.rename_one"]])[0]
+def test_a_name_keeps_its_words(own):
+    rename = """async () => (await import("/static/texts.js"))
+      .t("browser.rename_one", { name: "the bucket list" })"""
+    assert "the bucket list" in own.evaluate(rename)

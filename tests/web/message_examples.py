@@ -1,7 +1,7 @@
 """Sample server messages with their translations."""
 
 EXAMPLES = {
-    "The node is not running yet.": "Le nœud n’a pas encore démarré.",
+    "The node is not running yet.": "La box n’a pas encore démarré.",
     "nas:9000 can't be reached: the connection was refused.": (
         "nas:9000 est injoignable : la connexion a été refusée."
     ),
@@ -10,23 +10,24 @@ EXAMPLES = {
     ),
     "An unknown cause. nas does not respond.": "An unknown cause. nas ne répond pas.",
     "InvalidRequest (400): The node is shutting down.": (
-        "InvalidRequest (400): Le nœud est en train de s’arrêter."
+        "InvalidRequest (400): La box est en train de s’arrêter."
     ),
     "Taken over: versioning, website.": "Repris : versionnage, site web.",
     "Taken over: versioning, permissions of keys (2).": (
         "Repris : versionnage, droits des clés (2)."
     ),
     "The bucket is public. Anyone may read 'website'. Anyone may list all objects.": (
-        "Le bucket est public. Tout le monde peut lire 'website'."
+        "L’espace est public. Tout le monde peut lire 'website'."
         " Tout le monde peut lister tous les objets."
     ),
     "Bucket photos: nas does not respond. 2 more buckets failed.": (
         "Bucket photos : nas ne répond pas. Autres buckets en échec : 2."
     ),
-    "Bucket not found: website": "Bucket introuvable : website",
-    "Bucket not found: <b>$& {} \\1\n": "Bucket introuvable : <b>$& {} \\1\n",
-    "No domain is set. Set one with `garage-lite domain set`.": (
-        "Aucun domaine n’est défini. Définissez-en un avec « garage-lite domain set »."
+    "Bucket not found: website": "Espace introuvable : website",
+    "Bucket not found: <b>$& {} \\1\n": "Espace introuvable : <b>$& {} \\1\n",
+    "x is not a supported DNS provider. `garage-lite domain providers` lists them.": (
+        "x n’est pas un fournisseur DNS pris en charge."
+        " « garage-lite domain providers » en donne la liste."
     ),
     "Nothing, really: nothing. At all.": "Nothing, really: nothing. At all.",
     "the bucket is in an unknown state": "the bucket is in an unknown state",

@@ -3,6 +3,7 @@
 import ast
 import json
 import re
+from functools import cache
 from hashlib import blake2b
 from pathlib import Path
 
@@ -40,18 +41,24 @@ def literal(argument, nodes):
     return ast.literal_eval(argument)
 
 
-def test_every_code_has_a_translation_with_the_same_values():
-    found = set()
+@cache
+def coded_calls():
+    """Return the code, the English text and the names of the values of each call of `coded`."""
+    found = []
     for path in Path(garage_lite.__file__).parent.rglob("*.py"):
         text = path.read_text(encoding="utf-8")
         nodes = list(ast.walk(ast.parse(text))) if "coded import" in text else []
         for node in nodes:
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "coded":
                 code, english = (literal(each, nodes) for each in node.args)
-                values = {keyword.arg for keyword in node.keywords}
-                assert placeholders(english) == placeholders(coded_catalog("fr")[code]) == values
-                found.add(code)
-    assert found == coded_catalog("fr").keys()
+                found.append((code, english, {keyword.arg for keyword in node.keywords}))
+    return found
+
+
+def test_every_code_has_a_translation_with_the_same_values():
+    for code, english, values in coded_calls():
+        assert placeholders(english) == placeholders(coded_catalog("fr")[code]) == values
+    assert {code for code, _, _ in coded_calls()} == coded_catalog("fr").keys()
 
 
 def test_the_wording_does_not_matter_and_values_stay_text():

@@ -164,7 +164,7 @@ def test_a_very_long_message_is_kept():
 
 def test_the_cause_within_a_text_is_translated():
     text = translate("fr", "place.failed", why="The node is shutting down.")
-    assert text.endswith("Le nœud est en train de s’arrêter.")
+    assert text.endswith("La box est en train de s’arrêter.")
     assert translate("en", "place.failed", why="Run `garage-lite doctor`.").endswith(
         "Run “garage-lite doctor”."
     )

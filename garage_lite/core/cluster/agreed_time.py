@@ -28,6 +28,7 @@ from garage_lite.core.model.object_lock.running_time import RunningTime
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
+from garage_lite.core.text.coded import coded
 
 log = logging.getLogger(__name__)
 
@@ -148,7 +149,12 @@ class AgreedTime:
         finally:
             for task in tasks:
                 task.cancel()
-        raise QuorumNotReached("Too few nodes confirm that the version's retention has ended.")
+        raise QuorumNotReached(
+            coded(
+                "lock.end_unconfirmed",
+                "Too few nodes confirm that the version's retention has ended.",
+            )
+        )
 
     async def _ask(self, node: NodeId, since_ms: int | None) -> tuple[NodeId, int | None]:
         """Return the node and its steady time, or None in place of a time that it did not give."""

@@ -44,7 +44,7 @@ class HostRecords:
             return
         if _parsed(self._settings.get(name)) != (None if is_default else own):
             if not self._tables.has_catalog_quorum():
-                raise Unavailable("Too few nodes are online.")
+                raise Unavailable(coded("host.no_quorum", "Too few nodes are online."))
             await self._settings.set(name, None if is_default else [*own[:-1], list(own.names)])
 
 

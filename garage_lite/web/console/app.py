@@ -292,14 +292,15 @@ def _json_error(error: AdminError, request: web.BaseRequest) -> web.Response:
 
 
 async def _add_translations(response: web.StreamResponse, ctx: RequestContext) -> None:
-    """Wrap a JSON response together with the translations of its messages, if it has any."""
-    language, now_us = (
-        ctx.request.headers.get(_LANGUAGE_HEADER, "en"),
-        ctx.console.clock.monotonic_us,
-    )
-    if language == "en" or language not in LANGUAGES or not isinstance(response, web.Response):
+    """Wrap a JSON response together with the translations of its messages, if it has any.
+
+    An English page gets them too, because the console has its own words for nodes and buckets.
+    """
+    language = ctx.request.headers.get(_LANGUAGE_HEADER, "")
+    if language not in LANGUAGES or not isinstance(response, web.Response):
         return
     if messages := list(messages_in(document := response.get(DOCUMENT))):
+        now_us = ctx.console.clock.monotonic_us
         end_us = now_us() + _TRANSLATION_US
         found = await asyncio.to_thread(translations, language, messages, lambda: now_us() > end_us)
         if found:

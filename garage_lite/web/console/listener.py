@@ -38,7 +38,7 @@ HTTPS_DIRECTORY: Final = "https"
 
 _NOT_PUBLIC: Final = (
     "The console is not available from the internet. To publish it, run "
-    "`garage-lite domain set --public-console on` on the node."
+    "`garage-lite domain set --public-console on` on the box."
 )
 PublicResponse = Callable[[web.BaseRequest], Awaitable[web.StreamResponse | None]]
 

@@ -19,6 +19,7 @@ from blake3 import blake3
 
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.coded import coded
 from garage_lite.services.backup.backends.pacing import Forwarding
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import (
@@ -56,8 +57,13 @@ class _Leased(Forwarding):
             left_ms = holder[2] - self._clock.now_ms()
             if 0 < left_ms <= 2 * LEASE_MS:
                 raise BackupFailed(
-                    f"{self.address} is in use by the backup of another node. Try again when that"
-                    f" has finished, or in {left_ms // 60_000 + 1} minutes if it was interrupted."
+                    coded(
+                        "backup.leased",
+                        "{address} is in use by the backup of another node. Try again when that"
+                        " has finished, or in {minutes} minutes if it was interrupted.",
+                        address=self.address,
+                        minutes=left_ms // 60_000 + 1,
+                    )
                 )
         if holder is not None:  # On a full destination, the write below would not replace it.
             await self.inner.remove(LOCK)

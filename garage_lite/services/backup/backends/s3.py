@@ -10,6 +10,7 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.core.text.coded import coded
 from garage_lite.outgoing.client import STALL_SECONDS
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
@@ -176,8 +177,12 @@ class S3Backend:
         nodes = {node[:16] for node in (claimant.owner.node, *claimant.members)}
         if host_id in nodes:
             raise BackupFailed(
-                f"{self.address} is served by this node or its cluster, so a backup there would be"
-                " lost with it. Choose another server."
+                coded(
+                    "backup.own_server",
+                    "{address} is served by this node or its cluster, so a backup there would be"
+                    " lost with it. Choose another server.",
+                    address=self.address,
+                )
             )
 
 

@@ -90,7 +90,7 @@ async def patch(request: DavRequest) -> HttpResponse:
     if update.date_s is not None and name.version is not None:
         # Nodes below this feature's level cannot read a version that has attributes.
         if not request.node.admin.features.may_store(Feature.OBJECT_LOCK):
-            raise DavError(403, "Update all nodes of the cluster before you change a file's date.")
+            raise DavError(403, "Update all boxes of the cluster before you change a file's date.")
         await name.files.set_date(name.path, name.version, update.date_s * 1000)
     return _response(entry_of(request.target, name).href, update)
 

@@ -139,7 +139,7 @@ class Drive:
             return HttpResponse()
         node = self._console.node
         if node is None or not node.s3.has_layout():
-            raise Unavailable("The node is not running yet.")
+            raise Unavailable("The box is not running yet.")
         store = node.s3
         key = await self._logins.key_of(request, store.catalog)
         store.key_uses[key.id] = store.clock.now_us(), request.get(ADDRESS, "")

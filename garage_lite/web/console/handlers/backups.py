@@ -36,6 +36,7 @@ from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
 )
+from garage_lite.core.text.coded import coded
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -66,7 +67,9 @@ _LOOK_SECONDS: Final = 2.0
 def _backups(ctx: RequestContext) -> Backups:
     backups = ctx.node.admin.backups
     if backups is None:
-        raise AdminError("NotImplemented", "Backups are not available on this node.")
+        raise AdminError(
+            "NotImplemented", coded("backup.unavailable", "Backups are not available on this box.")
+        )
     return backups
 
 

@@ -13,6 +13,7 @@ from aiohttp import web
 
 from garage_lite.core.home_network import HomeNetwork, Reach, is_proxied
 from garage_lite.core.model.access_keys import AccessKey
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import url_of
 from garage_lite.core.wire.interfaces import WILDCARDS
 from garage_lite.web.admin.handlers.access_keys import existing_key
@@ -39,7 +40,9 @@ async def s3_endpoints(ctx: RequestContext) -> list[Endpoint]:
         reach = network.reach(urlsplit(away).hostname or "")
         found[Reach.VPN if is_set_as_vpn(admin, away) else reach] = away.rstrip("/")
     elif port is None:
-        raise AdminError("ServiceUnavailable", "This node does not serve S3 on a port.")
+        raise AdminError(
+            "ServiceUnavailable", coded("endpoint.no_s3", "This box does not serve S3 on a port.")
+        )
     # Behind a proxy or in a container, the port that the node knows may lead nowhere.
     is_open = facts.s3_host in WILDCARDS and not facts.s3_endpoint
     if port is not None:
@@ -138,9 +141,8 @@ async def show_applications(ctx: RequestContext) -> web.StreamResponse:
     key = existing_key(ctx.node.admin, query.get("key", ""))
     url, reach = (await s3_endpoints(ctx))[0]
     access = bucket_access(ctx, url, key, query.get("path", ""))
-    lines = (f"{t(f'connect.{name}')}: {value}" for name, value in access.facts.items())
     found = [asdict(each) | {"hints": each.hints(t)} for each in snippets(access)]
-    return as_json({"summary": "\n".join(lines), "snippets": found, "url": url, "reach": reach})
+    return as_json({"snippets": found, "url": url, "reach": reach})
 
 
 ROUTES: Final = (

@@ -74,6 +74,7 @@ async def show_session(ctx: RequestContext) -> web.StreamResponse:
             "start": None if node is None else await start_folder(ctx),
             "language": ctx.language,
             "version": __version__,
+            "nodeId": None if node is None else node.admin.facts.node.hex(),
             "hostname": None if node is None else node.admin.facts.hostname,
         }
     )
@@ -137,7 +138,7 @@ async def add_second_factor(ctx: RequestContext) -> web.StreamResponse:
     await require_password(ctx, str(fields.get("password", "")))
     secret, codes = str(fields.get("secret")), new_recovery_codes(ctx.console.entropy)
     if not re.fullmatch("[A-Z2-7]{32}", secret):
-        raise bad_request(coded("login.secret", "`secret` must be the one that the node offered."))
+        raise bad_request(coded("login.secret", "`secret` must be the one that the box offered."))
     old = await require_code(ctx, fields.get("oldCode"))
     now_s = ctx.console.clock.now_ms() // 1000
     factor = after_use(new_factor(secret, codes), str(fields.get("code", "")), now_s)

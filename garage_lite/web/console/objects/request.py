@@ -22,6 +22,7 @@ from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.system_files import names_system_file
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
+from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request, cause_of
 from garage_lite.web.admin.request_log import NOTE, STREAMED
@@ -77,7 +78,9 @@ async def files_in(ctx: RequestContext, text: str) -> Files:
     """
     catalog, wanted = ctx.node.s3.catalog, bucket_id(text)
     if not ctx.node.s3.has_layout():
-        raise Unavailable("This node has no role yet, so it can't store objects.")
+        raise Unavailable(
+            coded("files.no_role", "This box can't store files yet, because it has no role.")
+        )
     await catalog.ensure_fresh()
     try:
         bucket = catalog.bucket_by_id(wanted)

@@ -60,7 +60,7 @@ async def share(ctx: RequestContext) -> web.StreamResponse:
         return as_json(None)
     names = names_of(bucket, access_key.aliases_by_bucket())
     if not names:
-        raise bad_request(coded("share.no_alias", "the bucket has no alias that a link could use"))
+        raise bad_request(coded("share.no_alias", "The space has no name that a link could use"))
     path = f"/{names[0]}/{quote_from_bytes(key, safe='/-_.~')}"
     now_s = ctx.node.s3.clock.now_us() // 1_000_000
     region = ctx.node.s3.settings.region

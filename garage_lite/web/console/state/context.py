@@ -41,9 +41,9 @@ from garage_lite.web.console.state.machine import Machine, OpenedBackup
 from garage_lite.web.console.state.traffic_history import TrafficHistory
 from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
 from garage_lite.web.http.origin import UNIX, Environment, joined
-from garage_lite.web.i18n import request_language, translate
+from garage_lite.web.i18n import console_text, request_language
 from garage_lite.web.s3.protocol.context import S3Context
-from garage_lite.web.server_messages import translate_message
+from garage_lite.web.server_messages import console_message
 
 if TYPE_CHECKING:
     from garage_lite.core.net.lan.mdns import MdnsResponder
@@ -295,11 +295,11 @@ class RequestContext:
 
     def t(self, key: str, **values: object) -> str:
         """Return a text in the user's language. The result is not HTML-escaped."""
-        return translate(self.language, key, **values)
+        return console_text(self.language, key, **values)
 
     def message(self, english: str) -> str:
         """Return a message of the server, such as an error, in the user's language."""
-        return translate_message(self.language, english)
+        return console_message(self.language, english)
 
     async def with_home_urls(self, refusal: str) -> str:
         """Add the addresses at which the console works to a refusal."""

@@ -3,7 +3,6 @@
 // The server merges the texts from locales/<language>/*.json. `{name}` is a placeholder. A text
 // that depends on a number `n` has the plural suffixes `.one` and `.other`. The values `why`,
 // `reason` and `message` are messages of the server, and are translated too.
-import { user } from "./user.js";
 
 export const LANGUAGES = { en: "English", fr: "Français" };
 const COOKIE = "gl_lang";
@@ -56,23 +55,6 @@ export function addTranslations(added) {
   }
 }
 
-const SPACE = { en: "space", fr: "espace" };
-const BEFORE_ESPACE = { le: "l’", du: "de l’", au: "à l’", de: "d’", ce: "cet ", nouveau: "nouvel " };
-/** A quoted name, or else the word on its own, with a French word before it that has to change. */
-const BUCKET = /“.*?”|«.*?»|(^|[\s(])((?:(le|du|au|de|ce|nouveau) )?bucket)(?=s?[.,:;?)]*(?:\s|$)|['’]s)/gi;
-/** A later sentence of a message that quotes a command. */
-const COMMAND_ADVICE = /\.\s[^.]*[`“«]\s?garage-lite\s[^.]*/g;
-
-/** Members know a bucket as a space, like their private space, and can't run commands. */
-function inUsersWords(text) {
-  if (user.administrator !== false) return text;
-  return text.replace(COMMAND_ADVICE, "").replace(BUCKET, (whole, start, words, before) => {
-    if (!words) return whole;
-    const space = (before ? BEFORE_ESPACE[before.toLowerCase()] : "") + SPACE[language];
-    return start + (/^[A-Z]/.test(words) ? space[0].toUpperCase() + space.slice(1) : space);
-  });
-}
-
 const QUOTES = { en: "“$1”", fr: "«\u00a0$1\u00a0»" };
 const END_TIME = /( until | jusqu’au )(\d{4}-\d\d-\d\dT[\d:.]+Z)/g;
 
@@ -80,7 +62,7 @@ const END_TIME = /( until | jusqu’au )(\d{4}-\d\d-\d\dT[\d:.]+Z)/g;
  * Return a message of the server, such as an error, in the user's language and time zone. It must
  * be exactly as it was in the response, because the server has translated it (web/server_messages.py).
  */
-export const serverText = (message) => inUsersWords(translations.get(message) ?? message)
+export const serverText = (message) => (translations.get(message) ?? message)
   .replace(/`(garage-lite [^`]*|[\w.*-]+)`/g, QUOTES[language])
   .replace(END_TIME, (whole, until, time) => (Number.isNaN(Date.parse(time)) ? whole : until + dateTime(time)));
 
@@ -98,7 +80,7 @@ export function t(key, values = {}) {
   const form = Object.hasOwn(texts, `${key}.other`) ? pluralKey(key, values.n) : key;
   const text = texts[form];
   if (text === undefined) throw new Error(`there is no text ${key}`);
-  return fill(inUsersWords(text), values);
+  return fill(text, values);
 }
 
 function fill(text, values) {

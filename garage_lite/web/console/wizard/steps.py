@@ -9,6 +9,7 @@ from html import escape
 
 from aiohttp import web
 
+from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import Handler, RequestContext
 from garage_lite.web.console.state.page import document, see_other
@@ -53,7 +54,8 @@ def step(page: str) -> Callable[[Handler], Handler]:
             progress, machine = ctx.console.progress, ctx.console.machine
             if progress is None or machine is None:
                 raise AdminError(
-                    "NoSuchEndpoint", "This node was set up with a configuration file."
+                    "NoSuchEndpoint",
+                    coded("wizard.configured", "This box was set up with a configuration file."),
                 )
             if machine.restorer.progress is not None:
                 return see_other(PROGRESS_PAGE)

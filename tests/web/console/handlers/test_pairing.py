@@ -120,7 +120,7 @@ def test_a_box_on_the_disk_of_another_cluster_is_not_said_to_have_joined(
         wanted = {"host": "127.0.0.1", "port": new.console_port, "zone": "cellar"}
         asked = {**wanted, "code": new.setup_code()}
         status, told = Visitor(node).ask("POST", "/api/pairing/adopt", asked)
-    assert status == 503 and "data of a node of another cluster" in told["message"]
+    assert status == 503 and "data of a box of another cluster" in told["message"]
 
 
 def adopt(visitor, box, zone):
