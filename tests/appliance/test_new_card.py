@@ -82,7 +82,7 @@ class Box(ConsoleAppliance):
     def continue_node(self):
         """Return the last page of the wizard."""
         self.choose_disk(NEW_PASSWORD)
-        assert "Continue with the node on this disk" in self.page("/setup/cluster")
+        assert "Continue as the box that used this disk" in self.page("/setup/cluster")
         self._post("/setup/cluster", self.cookie, cluster="new")
         return self.page("/setup/done")
 

@@ -283,7 +283,7 @@ def test_the_wizard_warns_if_the_old_data_takes_the_room(free, size, warns):
     machine = SimpleNamespace(old_data=SimpleNamespace(nodes=[node]))
     ctx = SimpleNamespace(machine=machine, language="en", t=partial(translate, "en"))
     markup = offer(ctx)
-    assert f"/disk/data{OLD}" in markup and ("Little space is free" in markup) is warns
+    assert f"/disk/data{OLD}" in markup and ("Little room is left" in markup) is warns
 
 
 async def test_a_disk_of_the_earlier_node_can_be_added_although_it_is_mounted():

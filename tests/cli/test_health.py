@@ -48,7 +48,7 @@ def test_troubles_show_a_kind_of_a_newer_node_and_the_known_actions(node: FakeNo
     node.answers["ListClusterTroubles"] = {"troubles": [trouble], "notices": []}
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 0}
     sentence = "attic reports a problem that only a newer version can describe: “newer”."
-    assert cli("troubles") == (1, f"{sentence}\n  - Add a node or a disk.\n", "")
+    assert cli("troubles") == (1, f"{sentence}\n  - Add a box or a disk.\n", "")
 
 
 def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) -> None:
@@ -69,7 +69,7 @@ def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) ->
     code, out, _ = cli("troubles")
     assert code == 1 and "at least 2 of 3. Reading works, writing works." in out
     assert "attic is off" in out and "Replace it with cellar." in out
-    assert "Not now: there would be fewer nodes than copies" in out
+    assert "Not now: there would be fewer boxes than copies" in out
 
 
 def test_a_node_that_has_just_gone_is_not_nothing(node: FakeNode, cli: Cli) -> None:

@@ -274,7 +274,7 @@ async def test_the_system_disk_that_a_box_offers_needs_no_confirmation(owner) ->
 @pytest.mark.parametrize(
     ("state", "first"),
     [
-        ("finished", "The node no longer uses /a/data. It copied 2 B."),
+        ("finished", "The box no longer uses /a/data. It copied 2 B."),
         ("canceled", "Emptying /a/data was canceled."),
         ("failed", "Emptying /a/data failed: No."),
     ],
@@ -327,11 +327,11 @@ KEPT = "so keep all of its disks connected."
 KEEP = "Keep the old disk, and do not erase it."
 ENDINGS = {
     "free": (lambda _: None, "once you have unmounted it. Its old data is still on it."),
-    "metadata": (still_used("metadata"), "Run garage-lite disk remove for that on its machine."),
+    "metadata": (still_used("metadata"), "Run garage-lite disk remove for that on its box."),
     "data": (still_used("data"), "it also holds the data directory /x. Remove that too."),
     "backup": (still_used("backup"), "holds the backup in /x. Choose another destination."),
-    "config": (config_on_old_disk, "Move that file, and start the node with its new path."),
-    "gone": (gone, "The node no longer uses {old}/data."),
+    "config": (config_on_old_disk, "Move that file, and start Garage Lite with its new path."),
+    "gone": (gone, "The box no longer uses {old}/data."),
     "copies away": (reporting(error="A disk is away.", canUnplug=False), KEEP),
     "lost metadata": (bad_sector("accept-loss"), KEEP),
     "failed copy": (bad_sector(), KEPT),

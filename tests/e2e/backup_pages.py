@@ -98,7 +98,7 @@ def enter_passphrase(page, passphrase):
 
 
 def expect_restored(page):
-    expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
+    expect(page.get_by_role("heading", name="Your box has been restored")).to_be_visible(**SLOW)
 
 
 def restore_into(page, folder):

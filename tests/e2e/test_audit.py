@@ -30,12 +30,12 @@ def test_entries_name_what_was_changed(page: Page, node: ConsoleNode) -> None:
     expect(sentences).to_contain_text(
         [
             "Ran “Polish disks” · ",
-            "Deleted bucket on-record",
+            "Deleted space on-record",
             f"Deleted access key {NAME}",
-            f"Granted read and write access to key {NAME} on bucket on-record",
+            f"Granted read and write access to key {NAME} on space on-record",
             f"Created an access key named {NAME}",
-            "Deleted a□b, c, d, and 2 more in bucket on-record",
-            "Created a bucket named on-record",
+            "Deleted a□b, c, d, and 2 more in space on-record",
+            "Created a space named on-record",
         ]
     )
     expect(sentences.first).to_contain_text("Refused")
@@ -45,4 +45,4 @@ def test_entries_name_what_was_changed(page: Page, node: ConsoleNode) -> None:
     picture(page, "settings-audit")
     page.context.add_cookies([{"name": "gl_lang", "value": "fr", "url": node.url}])
     page.reload()
-    expect(sentences.nth(1)).to_have_text("Suppression du bucket on-record")
+    expect(sentences.nth(1)).to_have_text("Suppression de l’espace on-record")

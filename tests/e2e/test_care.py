@@ -44,7 +44,7 @@ def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: Consol
     assert len(phrase.split()) == 6
     kit = Path(download.value.path()).read_text()
     assert kit.startswith("Recovery kit of") and phrase not in kit
-    assert '"Recover a lost node"' in kit, "as the setup calls it"
+    assert '"Recover a lost box"' in kit, "as the setup calls it"
     page.get_by_role("button", name="Done").click()
     expect(page.get_by_text("Your latest recovery kit is up to date.")).to_be_visible()
     page.goto(f"{node.url}/#/overview")
@@ -303,7 +303,7 @@ def test_no_copies_are_promised_that_are_still_being_made(
     page.goto(f"{node.url}/#/overview")
     said = page.get_by_role("status").filter(has_text="Running, and still copying data")
     expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)
-    expect(said).to_contain_text("You have this protection once all nodes are online")
+    expect(said).to_contain_text("You have this protection once all boxes are online")
 
 
 def test_a_risky_removal_says_so(page: Page, node: ConsoleNode, client: Client) -> None:

@@ -116,7 +116,7 @@ def test_a_forgotten_password_is_replaced_at_the_box(browser: Browser, box: Appl
     code = box.command("reset-admin", *state).split()[-1]
     with opened(browser) as (page, _):
         page.goto(f"{box.url}/login")
-        expect(page.get_by_role("heading", level=1)).to_have_text("Set a password for this node")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Set a password for this box")
         expect(page.get_by_text("are not affected")).to_be_visible()
         claim(page, code, "another good password")
         expect(page.get_by_role("heading", level=1)).to_have_text("first")

@@ -51,7 +51,7 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             key_file.unlink()
             box.start_with_node()
             page.goto(f"{box.url}/#/settings/security")
-            expect(page.get_by_text("A key is missing on this node")).to_be_visible(**SLOW)
+            expect(page.get_by_text("A key is missing on this box")).to_be_visible(**SLOW)
             check_accessible(page)
             picture(page, "cluster-key")
             page.set_viewport_size({"width": 360, "height": 740})
@@ -67,7 +67,7 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             page.locator("[name=kit]").set_input_files(download.value.path())
             page.locator("[name=phrase]").fill(phrase)
             press(page, "Import")
-            expect(page.get_by_text("A key is missing on this node")).to_have_count(0, **SLOW)
+            expect(page.get_by_text("A key is missing on this box")).to_have_count(0, **SLOW)
             assert s3.get_object(Bucket="first", Key="a")["Body"].read() == b"secret"
             page.goto("about:blank")
 
@@ -79,4 +79,4 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)
             page.get_by_role("dialog").get_by_role("button", name="Give up this key").click()
             expect(page.get_by_role("dialog")).to_have_count(0)
-            expect(page.get_by_text("A key is missing on this node")).to_have_count(0, **SLOW)
+            expect(page.get_by_text("A key is missing on this box")).to_have_count(0, **SLOW)

@@ -77,7 +77,7 @@ class Household:
         self.owner = Visitor(box)
         self.owner.log_in("", PASSWORD)
         page.goto(f"{box.url}/#/buckets")
-        press(page, "New bucket")
+        press(page, "New space")
         page.get_by_label("Name").fill("Photos")
         look(page, "new-bucket")
         agree(page)
@@ -159,7 +159,7 @@ def fill_a_quota(home, browser):
     page.goto(f"{box.url}/#/accounts")
     press(page, "Add a person")
     page.get_by_label("Name").fill("zoe")
-    page.get_by_label("Your own password").fill(PASSWORD)
+    page.get_by_label("Your password, to confirm").fill(PASSWORD)
     look(page, "person")
     press(page, "Create")
     invitation = page.locator("dialog code").inner_text().removeprefix(box.url)
@@ -208,7 +208,7 @@ def try_the_settings(home):
     pressed = press_everything(page, f"{url}/deleted")
     for name in ("general", "protection", "advanced"):
         pressed += press_everything(page, f"{url}/settings?page={name}")
-    assert {"Empty the bin", "Empty this bucket", "Save", "Add a rule"} <= set(pressed)
+    assert {"Empty the bin", "Empty this space", "Save", "Add a rule"} <= set(pressed)
 
 
 def try_undo_without_an_alert(home):

@@ -56,7 +56,7 @@ def join(page, first):
     page.locator("[name=join]").fill(re.search(r"GL1\w+", first.cli("node", "invite"))[0])
     press(page, "Next")
     page.get_by_label("Location", exact=True).fill("attic")
-    press(page, "Start the node")
+    press(page, "Start the box")
 
 
 def erase(page, password):

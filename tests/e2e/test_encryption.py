@@ -38,10 +38,10 @@ def test_the_wizard_switch_holds_until_it_is_turned_off(browser, box):  # noqa: 
         watched.tolerated = [ICON]
         log_in(page, box)
         open_options(page)
-        page.get_by_role("checkbox", name="Encrypt new buckets").check()
+        page.get_by_role("checkbox", name="Encrypt new spaces").check()
         check_accessible(page)
         picture(page, "setup-encryption")
-        page.get_by_role("button", name="Create bucket").click()
+        page.get_by_role("button", name="Create space").click()
         page.get_by_role("button", name="Finish").click()
         see(page, "Your node is ready")
         assert box.asked("ListKeys") == []
@@ -49,7 +49,7 @@ def test_the_wizard_switch_holds_until_it_is_turned_off(browser, box):  # noqa: 
         assert "SSE-S3" in box.cli("bucket", "create", "second")
 
         page.goto(f"{box.url}/#/settings/security")
-        switch = page.get_by_role("checkbox", name="Encrypt new buckets")
+        switch = page.get_by_role("checkbox", name="Encrypt new spaces")
         expect(switch).to_be_checked()
         with page.expect_response("**/v2/SetNewBucketEncryption"):
             switch.uncheck()

@@ -180,7 +180,7 @@ def test_rename_move_and_copy(page, node, client):
     confirm("Cancel")
     page.get_by_role("checkbox", name="Select all").check()
     page.get_by_role("button", name="Move").click()
-    dialog.get_by_label("Destination bucket").select_option(label="elsewhere")
+    dialog.get_by_label("Destination space").select_option(label="elsewhere")
     confirm("in")
     expect(dialog).to_contain_text("Destination folder: /in/")
     confirm("Move")

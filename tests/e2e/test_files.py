@@ -189,7 +189,7 @@ def test_an_upload_goes_on_when_a_killed_node_is_back(
     held.wait_for_others()
     node.kill()
     held.let_go()
-    expect(page.get_by_text("Waiting for the node")).to_be_visible()
+    expect(page.get_by_text("Waiting for the box")).to_be_visible()
     node.start()
     expect(page.get_by_text("1 file uploaded")).to_be_visible()
     assert sorted({*held.sent}) == [1, 2, 3] and held.sent.count(1) == held.sent.count(3) == 1

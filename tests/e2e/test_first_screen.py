@@ -115,7 +115,7 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
         go_to(page, "People")
         page.get_by_role("button", name="Add a person").last.click()
         page.get_by_label("Name").fill(name)
-        page.get_by_label("Your own password").fill(PASSWORD)
+        page.get_by_label("Your password, to confirm").fill(PASSWORD)
         page.get_by_role("button", name="Create").click()
         invitation = page.locator("dialog code").inner_text()
         page.goto(home.url)  # The member's space is not the owner's second bucket.
@@ -157,7 +157,7 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
 def test_an_operator_finds_the_rest(browser, home, screen):
     with opened(browser, viewport=SCREENS[screen]) as (page, _):
         log_in(page, home)
-        from_header_menu(page, "Bucket settings")
+        from_header_menu(page, "Space settings")
         expect(page.get_by_text("Versioned", exact=True)).to_be_visible()
         follow(page.get_by_role("main"), "Advanced")
         expect(page.get_by_role("heading", name="Bucket policy")).to_be_visible()
@@ -171,7 +171,7 @@ def test_an_operator_finds_the_rest(browser, home, screen):
         page.goto(f"{home.url}/#/nodes")
         expect(page.get_by_role("heading", level=1)).to_have_text("Nodes")
         go_to(page, "All spaces")
-        expect(page.get_by_role("button", name="New bucket")).to_be_visible()
+        expect(page.get_by_role("button", name="New space")).to_be_visible()
         look(page, f"list-{screen}")
         go_to(page, "Overview")
         expect(page.locator(".health.warn h2")).to_have_text("Your files need a second copy")

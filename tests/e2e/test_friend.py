@@ -103,7 +103,7 @@ def restore(page, box, code, passphrase):
     expect(page.get_by_text("kept from before that")).to_be_visible(**SLOW)
     expect(page.get_by_label("Keep the password")).to_be_checked()
     press(page, "Restore")
-    expect(page.get_by_role("heading", name="Your node has been restored")).to_be_visible(**SLOW)
+    expect(page.get_by_role("heading", name="Your box has been restored")).to_be_visible(**SLOW)
     expect(page.get_by_text("pair again under new names")).to_be_visible()
     expect(page.get_by_role("heading", name="No backup destination came back")).to_be_visible()
     look(page, "friend-restored")

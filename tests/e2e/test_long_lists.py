@@ -172,7 +172,7 @@ def test_the_last_key_gets_access_to_the_last_bucket(page, node, last):
     page.get_by_role("button", name="New access key").click()
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("Name").fill("newest")
-    choose(dialog, "Bucket", last.bucket)
+    choose(dialog, "Space", last.bucket)
     check_accessible(page)
     dialog.get_by_role("button", name="Create").click()
     expect(page.get_by_role("dialog", name="is ready")).to_contain_text(last.bucket)
@@ -185,7 +185,7 @@ def test_the_last_person_gets_the_last_bucket(page, node, last):
     page.get_by_label(f"Filter {PEOPLE} entries").fill(name)
     page.get_by_role("link", name=name).click()
     page.get_by_role("button", name="Give access").click()
-    choose(page.get_by_role("dialog"), "Bucket", last.bucket)
+    choose(page.get_by_role("dialog"), "Space", last.bucket)
     page.get_by_role("button", name="Save").click()
     expect(page.get_by_role("main").get_by_role("link", name=last.bucket)).to_be_visible()
 
@@ -193,5 +193,5 @@ def test_the_last_person_gets_the_last_bucket(page, node, last):
 def test_the_last_bucket_can_be_mirrored(page, node, last):
     page.goto(f"{node.url}/#/buckets/transfer")
     page.get_by_role("button", name="New mirror").click()
-    choose(page.get_by_role("dialog"), "Bucket to mirror", last.bucket)
-    expect(page.get_by_label("Bucket to mirror")).to_have_value(last.bucket_id)
+    choose(page.get_by_role("dialog"), "Space to mirror", last.bucket)
+    expect(page.get_by_label("Space to mirror")).to_have_value(last.bucket_id)

@@ -91,7 +91,7 @@ def test_the_old_box_gets_its_files_back(browser: Browser, tmp_path: Path) -> No
         look(page, "stalled-dialog")
         agree(dialog, "Go on alone")
         see_heading(page, "This box works alone")
-        expect(page.locator(".health")).to_contain_text("missing from its buckets")
+        expect(page.locator(".health")).to_contain_text("missing from its spaces")
         import_set_aside_files(page)
         open_panel(page, "overview")
         follow(page, "Open")

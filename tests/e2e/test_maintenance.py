@@ -103,7 +103,7 @@ def test_damaged_metadata_is_repaired_from_the_failure_page(
         look(page, "repair")
         page.get_by_label("Password").fill(PASSWORD)
         page.get_by_role("button", name="Start the repair").click()
-        expect(page.get_by_text("The node is running.")).to_be_visible()
+        expect(page.get_by_text("The box is running.")).to_be_visible()
         expect(page.get_by_text("lost data can only come from a backup")).to_be_visible()
         page.get_by_text("Technical details").click()
         expect(page.get_by_text("a new manifest was written").first).to_be_visible()

@@ -49,7 +49,7 @@ def test_a_person_gets_a_space_and_folders(watched, node):
     page.goto(f"{node.url}/#/accounts")
     press(page, "Add a person")
     page.get_by_label("Name").fill("Zoé")
-    page.get_by_label("Your own password").fill(PASSWORD)
+    page.get_by_label("Your password, to confirm").fill(PASSWORD)
     look(page, "new")
     press(page, "Create")
     press(page, "Done")
@@ -88,7 +88,7 @@ def test_a_person_gets_a_space_and_folders(watched, node):
 def test_a_new_key_deletes_permanently_only_if_that_is_ticked(page, node):
     client, _, bucket = create(node, "phone")
     page.goto(f"{node.url}/#/buckets/{bucket}/access")
-    press(page, "New key for this bucket")
+    press(page, "New key for this space")
     press(page, "Done")
     write, permanent = (
         page.get_by_role("checkbox", name=f"{right}: phone")

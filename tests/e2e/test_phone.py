@@ -135,7 +135,7 @@ def test_a_member_is_told_what_was_left_out_and_whose_quota_is_full(browser, pag
         expect(member.get_by_text("The account that owns this space has reached")).to_be_visible()
         check_sizes(member, "account-quota")
     page.goto(f"{node.url}/#/buckets")
-    expect(page.get_by_role("row", name="kims")).to_contain_text("100 kB for all buckets of kim")
+    expect(page.get_by_role("row", name="kims")).to_contain_text("100 kB for all spaces of kim")
     expect(page.get_by_role("row", name="kims")).not_to_contain_text("No quota")
     picture(page, "account-quota-list")
 

@@ -65,12 +65,12 @@ def test_a_vault_shows_its_former_days_and_the_keys_of_its_policy(page, node, cl
     page.get_by_label("Policy as JSON").fill(text)
     page.get_by_role("dialog").get_by_role("button", name="Save").click()
     page.get_by_role("link", name="Access", exact=True).click()
-    expect(page.get_by_text("is named in the bucket policy: read")).to_be_visible()
+    expect(page.get_by_text("is named in the space’s policy: read")).to_be_visible()
     page.goto(f"{node.url}/#/buckets/{info()['id']}/settings?page=advanced")
-    expect(page.get_by_text("This bucket is a vault")).to_be_visible()
+    expect(page.get_by_text("This space is a vault")).to_be_visible()
     expect(page.get_by_text("earlier setting of 9 days")).to_be_visible()
     page.goto(f"{node.url}/#/keys/{key}")
-    expect(page.get_by_text("is named in the bucket policy: read")).to_be_visible()
+    expect(page.get_by_text("is named in the space’s policy: read")).to_be_visible()
     client.ask("POST", "/v2/DeleteKey", id=key)
 
 
@@ -145,13 +145,13 @@ def test_policy(watched, node, client):
     page.get_by_role("button", name="Edit the policy").click()
     expect(dialog.get_by_label("Policy as JSON")).to_have_value(text)
     save("")
-    expect(page.get_by_text("This bucket has no policy.")).to_be_visible()
+    expect(page.get_by_text("This space has no policy.")).to_be_visible()
 
 
 def test_a_vault_names_the_keys_that_it_does_not_limit(page, node, client):
     visit(page, node, client, "laptop", "access")
     dialog, warning = page.get_by_role("dialog"), "The key laptop keeps its permissions"
-    page.get_by_role("button", name="New key for this bucket").click()
+    page.get_by_role("button", name="New key for this space").click()
     dialog.get_by_role("button", name="Done").click()
     page.get_by_role("button", name="Set up a vault").click()
     expect(dialog).to_contain_text(warning)

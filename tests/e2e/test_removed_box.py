@@ -189,7 +189,7 @@ def test_the_dialog_says_what_a_partial_copy_lacks(page: Page, node: ConsoleNode
         "lists 9,000 files",
         "only 2,000 of them",
         "500 files will not open",
-        "the bucket taxes are missing",
+        "the space taxes are missing",
         "now have 12,000 files",
         "whose date it does not know",
     ):

@@ -39,7 +39,7 @@ def to_the_cluster_page(page: Page, box: Appliance) -> None:
     page.get_by_role("button", name="Start").click()
     page.get_by_role("radio", name="Another folder").check()
     page.get_by_label("Folder", exact=True).fill(str(box.storage))
-    page.get_by_label("Join a cluster or recover a lost node").check()
+    page.get_by_label("Join other boxes or recover a lost one").check()
     page.get_by_role("button", name="Next").click()
 
 
@@ -69,7 +69,7 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         picture(page, "join-place")
         form = page.locator("form.card")
         form.dispatch_event("submit")  # shows the form's state while it waits for the response
-        expect(page.get_by_role("button", name="Starting the node")).to_be_disabled()
+        expect(page.get_by_role("button", name="Starting the box")).to_be_disabled()
         form.evaluate("form => form.submit()")
         title = page.get_by_role("heading", level=1)
         expect(title).to_have_text("Your node is ready", timeout=60_000)
@@ -161,7 +161,7 @@ def test_by_a_recovery_kit(browser: Browser, boxes: list[Appliance]) -> None:
     with opened(browser) as (page, watched):
         watched.tolerated = ["400 (Bad Request)"]
         to_the_cluster_page(page, second)
-        page.get_by_role("radio", name="Recover a lost node").check()
+        page.get_by_role("radio", name="Recover a lost box").check()
         page.get_by_label("Recovery kit file").set_input_files(kit)
         page.get_by_label("Recovery phrase (six words)", exact=True).fill(
             "not the right words at all"

@@ -77,7 +77,7 @@ def test_a_removed_box_joins_as_a_new_one_and_deletes_its_old_data(page, tmp_pat
         page.locator("[name=join]").fill(invitation(first))
         press(page, "Next")
         page.get_by_label("Location", exact=True).fill("attic")
-        press(page, "Start the node")
+        press(page, "Start the box")
         see(page, "Your node is ready")
         assert len(first.asked("GetClusterLayout")["roles"]) == 2
 

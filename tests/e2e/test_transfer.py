@@ -87,7 +87,7 @@ def test_the_compatibility_settings(page, node):
     node.cli("bucket", "create", "moved")
     page.goto(f"{node.url}/#/buckets")
     page.get_by_role("main").get_by_role("link", name="moved").click()
-    from_header_menu(page, "Bucket settings")
+    from_header_menu(page, "Space settings")
     page.get_by_role("main").get_by_role("link", name="Applications").click()
     for label in ("Ignore leading slashes", "Apply the policy only"):
         with page.expect_response("**/v2/UpdateBucket*"):
@@ -146,7 +146,7 @@ def test_a_mirror(page, node, other):
     page.goto(f"{node.url}/#/buckets/transfer")
     press(page, "New mirror")
     dialog = page.get_by_role("dialog")
-    dialog.get_by_label("Bucket to mirror").select_option(label="photos")
+    dialog.get_by_label("Space to mirror").select_option(label="photos")
     fill_server(dialog, other)
     dialog.get_by_label("Destination bucket").fill("off-site/box")
     dialog.get_by_label("Bandwidth limit").fill("8")

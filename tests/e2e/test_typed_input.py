@@ -8,7 +8,7 @@ from tests.e2e.client import Client
 
 def test_a_capitalized_bucket_name_and_a_decimal_comma(page, node):
     page.goto(f"{node.url}/#/buckets")
-    page.get_by_role("button", name="New bucket").first.click()
+    page.get_by_role("button", name="New space").first.click()
     dialog = page.get_by_role("dialog")
     dialog.locator("[name=name]").fill("Typéd Documents\u00a0")
     with page.expect_response("**/v2/CreateBucket") as created:

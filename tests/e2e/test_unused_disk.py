@@ -32,7 +32,7 @@ def test_a_new_disk_is_recommended_until_there_is_a_backup(browser, running, tmp
         with page.expect_response("**/api/backup/suggestion", **SLOW):
             log_in(page, box, PASSWORD)
             open_overview(page)
-        expect(page.get_by_text("This node has no backup yet")).to_be_visible()
+        expect(page.get_by_text("This box has no backup yet")).to_be_visible()
         expect(link).to_be_hidden()
 
         (tmp_path / "usb").mkdir()

@@ -188,7 +188,7 @@ def test_emptying_says_what_stayed(page, node, s3):
     s3.put_object(Bucket="locked", Key=NAME, Body=b"1", ObjectLockLegalHoldStatus="ON")
     s3.put_object(Bucket="locked", Key="free", Body=b"2")
     page.goto(f"{url}/settings")
-    press(page, "Empty this bucket")
+    press(page, "Empty this space")
     dialog = page.get_by_role("dialog")
     dialog.get_by_label("to confirm").fill("other")
     expect(dialog).to_contain_text("All files (2)")
@@ -226,6 +226,6 @@ def test_a_bucket_is_made_public_and_private(page, node, s3):
     page.goto(f"{url}/access")
     press(page, "Make private")
     press(page.get_by_role("dialog"), "Make private")
-    expect(page.get_by_text("This bucket is private.")).to_be_visible()
+    expect(page.get_by_text("This space is private.")).to_be_visible()
     assert anonymous_status() == 403
     assert json.loads(s3.get_bucket_policy(Bucket="open")["Policy"]) == {"Statement": [deny]}

@@ -50,7 +50,7 @@ def test_a_single_page_application_without_types(page, node):
         assert page.url == site + expected
         page.goto(f"{node.url}/#/buckets")
         page.get_by_role("main").get_by_role("link", name="app", exact=True).click()
-        from_header_menu(page, "Bucket settings")
+        from_header_menu(page, "Space settings")
         page.get_by_role("link", name="Website", exact=True).click()
         expect(page.get_by_text("1 redirect rule that was set outside")).to_be_visible()
 

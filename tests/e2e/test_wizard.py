@@ -21,7 +21,7 @@ def test_from_power_on_to_the_first_bucket(browser: Browser, box: Appliance) -> 
     with opened(browser) as (page, _):
         person = Person(page, "wide")
         page.goto(f"{box.url}/#c={box.setup_code()}")
-        person.see("Welcome to your new node")
+        person.see("Welcome to your new box")
         person.type("New password", PASSWORD)
         person.click("Start")
         person.see("Where should your data be stored?")

@@ -157,7 +157,7 @@ def test_a_clock_that_nobody_else_sees_is_told_by_its_node() -> None:
     (event,) = new_events(conditions(alone), [], 0, alone)
     assert event.about.key == "clock_wrong:a"
     assert sentence_of(event, "en") == (
-        "The clock of a-1 is behind the latest time that the node knows of."
+        "The clock of a-1 is behind the latest time that the box knows of."
     )
 
 

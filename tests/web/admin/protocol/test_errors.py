@@ -38,7 +38,7 @@ def test_a_missed_quorum_names_its_cause(failure, cause):
     calls = QuorumRound([NodeSet(1, (b"a",), needed=1)], bool)
     calls.add_failure(b"a", failure)
     assert as_admin_error(calls.error()).as_json().get("cause") == cause
-    assert cause is None or "node" in translate("en", f"error.{cause}")
+    assert cause is None or "box" in translate("en", f"error.{cause}")
 
 
 def test_an_account_s_quota_is_told_from_a_bucket_s():
