@@ -141,8 +141,9 @@ async def show_applications(ctx: RequestContext) -> web.StreamResponse:
     key = existing_key(ctx.node.admin, query.get("key", ""))
     url, reach = (await s3_endpoints(ctx))[0]
     access = bucket_access(ctx, url, key, query.get("path", ""))
+    lines = (f"{t(f'connect.{name}')}: {value}" for name, value in access.facts.items())
     found = [asdict(each) | {"hints": each.hints(t)} for each in snippets(access)]
-    return as_json({"snippets": found, "url": url, "reach": reach})
+    return as_json({"summary": "\n".join(lines), "snippets": found, "url": url, "reach": reach})
 
 
 ROUTES: Final = (
