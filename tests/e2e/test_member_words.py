@@ -13,10 +13,12 @@ WORD = re.compile(r".{0,40}\b(?:bucket|node|nœud)s?\b.{0,40}", re.I)
 _READABLE = """() => [document.title, document.body.textContent,
   ...[...document.querySelectorAll("*")].flatMap((each) =>
     ["title", "aria-label", "placeholder", "alt"].map((name) => each.getAttribute(name)))].join()"""
-_REFUSAL = """async () => {
+_UPLOAD = """async (bucket) => {
   const { request } = await import("/static/api.js");
-  const error = await request("/v2/GetBucketInfo?globalAlias=my-bucket").catch((each) => each);
-  return [error.message, error.text];
+  const { serverText } = await import("/static/texts.js");
+  const upload = { method: "PUT", query: { key: "large" }, body: new Blob(["x".repeat(5000)]) };
+  const error = await request(`/api/objects/${bucket}/content`, upload).catch((each) => each);
+  return [error.message, serverText(error.message)];
 }"""
 
 
@@ -39,15 +41,17 @@ def own(browser, node, language):
             "AllowBucketAccount", bucket | {"name": name, "folder": folder, "access": access}
         )
     node.asked("CreateKey", {"name": "phone", "account": name})
-    with opened(browser, locale=language) as (page, _):
+    with opened(browser, locale=language) as (page, watched):
         page.goto(node.url + invitation["invitation"]["path"])
         for field in page.locator("[type=password]").all():
             field.fill("four quiet rivers")
         page.keyboard.press("Enter")
         expect(page.locator(".row-link")).to_have_text(["Holiday", f"owner-{language}"])
+        page.watched = watched
         page.pending = set()  # A dialog opens when its scripts have loaded.
         page.on("request", lambda each: each.resource_type == "script" and page.pending.add(each))
-        page.on("requestfinished", lambda each: page.pending.discard(each))
+        for end in ("requestfinished", "requestfailed"):
+            page.on(end, lambda each: page.pending.discard(each))
         yield page
 
 
@@ -123,10 +127,15 @@ def test_the_menu_of_the_navigation(own, node):
     read_and_leave(own)
 
 
-def test_a_refusal_of_the_server_is_reworded_only_for_display(own, language):
+def test_a_refusal_of_the_server_is_reworded_only_for_display(own, node, language):
     """tests/web/test_console_wording.py checks the wording of all other messages."""
-    shown = {"en": "Space not found: my-bucket", "fr": "Espace introuvable\xa0: my-bucket"}
-    assert own.evaluate(_REFUSAL) == ["Bucket not found: my-bucket", shown[language]]
+    bucket = node.asked(f"GetBucketInfo?globalAlias=owner-{language}")["id"]
+    node.asked(f"UpdateBucket?id={bucket}", {"quotas": {"maxSize": 1000}})
+    own.watched.tolerated.append("/content?key=large")
+    sent, shown = own.evaluate(_UPLOAD, bucket)
+    assert "the bucket's quota" in sent and "`garage-lite bucket set-quotas`" in sent
+    assert {"en": "the space's quota", "fr": "le quota de l’espace"}[language] in shown
+    assert not WORD.search(shown) and "garage-lite" not in shown
 
 
 def test_a_name_keeps_its_words(own):

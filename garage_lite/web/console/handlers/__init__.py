@@ -10,6 +10,7 @@ profile          the user's own password and second factor
 places           the sidebar's places and the free space
 member_operations  enforces what an operation's declaration lets a member do
 devices          connecting a device, and shutting out a lost one
+device_activity  the last use of devices, and the first file of a new one
 mass_changes     the alerts about many deleted or replaced files
 endpoints        URLs of the S3 and website endpoints
 snippets         configuration snippets for applications

@@ -39,7 +39,7 @@ from garage_lite.core.text.normalize import composed, plain
 from garage_lite.web.admin.handlers.access_keys import existing_key, key_json, read_policy
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.operations import call
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.handlers.endpoints import console_endpoints, link_addresses
@@ -127,7 +127,7 @@ async def connect(ctx: RequestContext) -> web.StreamResponse:
         devices_at(admin.catalog, bucket, Selection.of_keys([marker]))
         or (await listing.versions(bucket.id, prefix=marker, key_marker=marker, limit=1)).entries
     ):
-        raise bad_request(ctx.t("devices.folder_exists"))
+        raise AdminError("InvalidRequest", ctx.t("devices.folder_exists"), "folder_in_use")
     await files.write(marker, RequestBody(EMPTY_PAYLOAD, DeclaredBody(0), None, lambda: None), ())
     wanted = {"name": name, "policy": device_policy(alias, folder)}
     if ctx.is_member:

@@ -66,6 +66,11 @@ async def backup_page(ctx: RequestContext) -> str:
     return found["page"] if found and found["use"] == "backups" else _BACKUP_PAGE
 
 
+async def has_disk_for_backup(ctx: RequestContext) -> bool:
+    found = await _suggestion(ctx)
+    return found is not None and found["use"] == "backups"
+
+
 async def disk_advice(ctx: RequestContext) -> str:
     """Return the recommendation as HTML for the page that adds a data disk, or ""."""
     if (found := await _suggestion(ctx)) is None:

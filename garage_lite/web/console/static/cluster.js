@@ -80,25 +80,3 @@ export function membershipSummary(membership) {
   const kind = ["member", "alone"].includes(state) ? "good" : "warn";
   return { kind, title: t(`membership.${state}`), text: t(`membership.${state}_text`, named(otherGroup)) };
 }
-
-/** Return the overview's headline as {kind, title, text}, given a response of ListClusterTroubles. */
-export function healthSummary(health, current, nodes) {
-  const { safety, troubles, notices, zoneWarnings, durability } = current;
-  if (!health.partitions) return { kind: "warn", title: t("health.new"), text: t("health.new_text") };
-  const kinds = notices.map(({ kind }) => kind);
-  const isDegraded = nodes.some(isMissed);
-  const text = notices.filter(({ kind, names }) => kind !== "rebalancing" || names.length || !kinds.includes("offline")).map(({ kind, names, megabytes, mayBeOn }) =>
-    t(`notice.${mayBeOn ? "cut_off" : kind === "rebalancing" && names.length ? "blocked" : kind}`, { n: names.length, names: names.join(", "), megabytes })).join(" ");
-  const summary = (kind, title, more = "") => ({ kind, title: t(title), text: `${text} ${more}`.trim() || t("health.look") });
-  if (safety.readable && !safety.writable && !health.failsReads) return summary("bad", "health.read_only");
-  if (health.status === "unavailable" || health.failsReads || !safety.readable) return summary("bad", "health.bad");
-  if (isDegraded) return summary("warn", "health.degraded", t("health.degraded_text"));
-  const promise = durabilityText(durability, lacksCopies(current));
-  const stalled = kinds.some((kind) => ["no_report", "alarm", "copying_paused", "compaction_stopped"].includes(kind));
-  if (troubles.length || zoneWarnings.length || stalled) return summary("warn", "health.troubled", promise);
-  if (kinds.some((kind) => kind !== "checking")) return summary("warn", "health.copying", promise);
-  const hasOneCopy = durability.copies <= 1;
-  if (kinds.length || (hasOneCopy && health.hasBackup === undefined)) return summary("warn", "health.checking");
-  if (hasOneCopy && !health.hasBackup) return summary("warn", "health.one_copy", t("health.one_copy_text"));
-  return summary("good", "health.good", `${t("health.good_text")} ${hasOneCopy ? t("health.backed_up") : promise}`);
-}

@@ -1,4 +1,4 @@
-"""Last step: offer the first things to do, show the settings for applications, and test them
+"""Last step: offer the first thing to do, show the settings for applications, and test them
 against the real S3 port."""
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from garage_lite.web.console.handlers.snippets import (
     Snippet,
     snippets,
 )
-from garage_lite.web.console.handlers.unused_disks import backup_page
+from garage_lite.web.console.handlers.unused_disks import backup_page, has_disk_for_backup
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
@@ -91,22 +91,28 @@ async def _first_pages(ctx: RequestContext) -> dict[str, str]:
     }
 
 
-async def _first_actions(ctx: RequestContext, *, is_first: bool) -> str:
-    t, pages = ctx.t, await _first_pages(ctx)
-    choices = "".join(
-        f'<div class="stack tight"><p><button name="next" value="{name}"'
-        f' class="button{" primary" * (is_first and name == "backup")}">'
-        f"{escape(t(f'setup.next_{name}'))}</button></p>"
-        f'<p class="hint">{escape(t(f"setup.next_{name}_hint"))}</p></div>'
-        for name in pages
-    )
-    guide = escape(t("setup.next_guide"))
+async def _first_actions(ctx: RequestContext, *, is_main: bool = True, options: str = "") -> str:
+    """Return the form that ends the setup. Its main button sets up a backup if a disk is there for
+    it, and otherwise opens the files. `options` is HTML to put under "More options"."""
+    t = ctx.t
+
+    def action(name: str, style: str = "") -> str:
+        label = escape(t(f"setup.next_{name}"))
+        return f'<button name="next" value="{name}" class="button {style}">{label}</button>'
+
+    style = "primary" if is_main else ""
+    others = ["device", "people", "done"]
+    if await has_disk_for_backup(ctx):
+        intro = f"<p>{escape(t('setup.next_backup_hint'))}</p>"
+        main = action("backup", style) + action("files", "quiet")
+    else:
+        intro, main = "", action("files", style)
+        others.insert(0, "backup")
     return (
-        f'<form class="card stack" method="post" action="/setup/finish">'
-        f"<p>{escape(t('setup.next_intro'))}</p>{choices}"
-        f'<p><a href="/manual/guide/phones" target="_blank">{guide}</a></p>'
-        f'<p><button class="button" name="next" value="done">{escape(t("connect.finish"))}</button>'
-        "</p></form>"
+        '<form class="stack" method="post" action="/setup/finish">'
+        f'{intro}<p class="row">{main}</p>'
+        f'<details><summary>{escape(t("more.options"))}</summary><div class="stack">{options}'
+        f'<p class="row">{"".join(map(action, others))}</p></div></details></form>'
     )
 
 
@@ -119,9 +125,10 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
     if not ctx.progress.drafts.get("key"):
         body = "" if "cluster" in ctx.progress.pages else disk_notices(ctx)
         body += f"<p>{escape(ctx.t('setup.bin', days=KEPT_DAYS))}</p>"
+        options = ""
         if "bucket" not in ctx.progress.drafts:
-            body += f'<p><a href="/setup/bucket">{escape(ctx.t("setup.options"))}</a></p>'
-        return step_page(ctx, "connect", body + await _first_actions(ctx, is_first=True))
+            options = f'<p><a href="/setup/bucket">{escape(ctx.t("setup.options"))}</a></p>'
+        return step_page(ctx, "connect", body + await _first_actions(ctx, options=options))
     url, reach = (await s3_endpoints(ctx))[0]
     t, access = ctx.t, bucket_access(ctx, url, _key(ctx), ctx.progress.drafts["bucket"])
     opened = _APPLICATION_BY_PURPOSE.get(ctx.progress.drafts.get("purpose", ""), "aws")
@@ -134,7 +141,7 @@ async def _page(ctx: RequestContext, result: str = "", worked: bool = False) -> 
         f'<form method="post" action="/setup/test">{test_button}</form>{result}</section>'
         f'<section class="card stack"><h2>{escape(t("connect.paste"))}</h2>{texts}</section>'
     )
-    body = application + await _first_actions(ctx, is_first=worked)
+    body = application + await _first_actions(ctx, is_main=worked)
     return step_page(ctx, "connect", body, scripts=("connect.js",))
 
 
@@ -146,7 +153,7 @@ def _facts(ctx: RequestContext, access: BucketAccess, reach: Reach) -> str:
     )
     hint = escape(f"{ctx.t(f'key.reach_{reach}')} {ctx.t('connect.again')}")
     where = f"<code>{escape(access.endpoint)}</code>"
-    return f'<dl class="facts">{items}</dl><p class="hint">{where} {hint}</p>'
+    return f'<dl class="facts app-values">{items}</dl><p class="hint">{where} {hint}</p>'
 
 
 def _deletion_hint(ctx: RequestContext) -> str:

@@ -4,11 +4,12 @@ import { Title } from "../parts/title.js";
 import { to } from "../router.js";
 import { t } from "../texts.js";
 import { html } from "../view.js";
+import { Activity } from "./advanced/activity.js";
 import { Tokens } from "./keys/tokens.js";
 import { Nodes } from "./nodes.js";
 import { Kit } from "./settings/kit.js";
 
-const PAGES = { nodes: Nodes, tokens: Tokens, kit: Kit };
+const PAGES = { nodes: Nodes, activity: Activity, tokens: Tokens, kit: Kit };
 
 export function Panel({ parts }) {
   const page = pageOf(PAGES, parts[0]);

@@ -1,6 +1,6 @@
-// The keys panel: access keys for S3, and admin tokens for the Admin API.
-import { change, read, request, useQuery } from "../api.js";
-import { Check, DialogButton, Field, FormDialog, VERBATIM } from "../parts/dialog.js";
+// The Devices panel: the list of access keys, or the page of one.
+import { change, read, useQuery } from "../api.js";
+import { DialogButton, Field, VERBATIM } from "../parts/dialog.js";
 import { NewKey } from "../parts/key.js";
 import { Choice, PagedList, readAll, sortedBy } from "../parts/list.js";
 import { PermanentDelete, permanentDeleteFrom } from "../parts/permanent-delete.js";
@@ -14,12 +14,12 @@ import { html, useState } from "../view.js";
 import { limitPolicy } from "./accounts/identity-policy.js";
 import { bucketOptions, keyBucketName, nameOf } from "./bucket/name.js";
 import { Disconnected } from "./keys/accidents.js";
-import { DrivePlace } from "./keys/drive.js";
+import { Connect } from "./keys/connect.js";
 import { Expires, expiry } from "./keys/expiry.js";
 import { Key } from "./keys/key.js";
 
-export const Panel = ({ parts: [id], query }) =>
-  id ? html`<${Key} key=${id} id=${id} />` : html`<${Keys} />${query.has("connect") && html`<${Connect} />`}`;
+export const Panel = ({ parts: [id, setup], query }) =>
+  id ? html`<${Key} key=${[id, setup].join()} id=${id} setup=${setup} />` : html`<${Keys} />${query.has("connect") && html`<${Connect} />`}`;
 
 function Keys() {
   const result = useQuery(async (signal) => sortedBy(await readAll("ListKeysInfo", signal), ({ name }) => name), []);
@@ -48,41 +48,22 @@ function Keys() {
   };
   return html`
     <header class="spread"><${Title}>${t("shell.keys")}<//><a class="button primary" href="#/keys?connect=1">${t("devices.connect")}</a></header>
-    <section class="stack"><div class="spread"><h2>${t("keys.title")}</h2><div class="row">
-      ${user.administrator && html`<${DialogButton} label=${t("key_import.title")} action=${t("key_import.action")} submit=${importKey} reload=${result.reload}>
+    <section class="stack">
+      ${weak && html`<${Notice} kind="warn">${t("key_import.weak", { id: weak })}<//>`}
+      <p class="soft">${t("devices.what")}</p>
+      <${QueryResult} result=${result}>${(keys) => keys.length > 0 &&
+        html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`}<//>
+      <div class="row">
+      ${user.administrator && html`<${DialogButton} kind="small quiet" label=${t("key_import.title")} action=${t("key_import.action")} submit=${importKey} reload=${result.reload}>
         <p class="hint">${t("key_import.hint")}</p>
         <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" autocomplete="off" />
         <${Field} label=${t("key.id")} name="id" required ...${VERBATIM} />
         <${Field} label=${t("key.secret")} name="secret" type="password" required autocomplete="new-password" /><//>`}
-      <${DialogButton} label=${t("keys.create")} action=${t("create")} submit=${submit}>
+      <${DialogButton} kind="small quiet" label=${t("keys.create")} action=${t("create")} submit=${submit}>
         <${Field} label=${t("keys.name")} hint=${t("keys.name_hint")} name="name" required autofocus maxlength="100" autocomplete="off" />
-        <${BucketChoice} /><${Expires} /><//></div></div>
-      ${weak && html`<${Notice} kind="warn">${t("key_import.weak", { id: weak })}<//>`}
-      <p class="soft">${t("devices.what")}</p>
-      <${QueryResult} result=${result}>${(keys) => keys.length > 0 &&
-        html`<${PagedList} items=${keys} textOf=${textOf}>${(shown) => html`<${Table} keys=${shown} />`}<//>`}<//></section>
+        <${BucketChoice} /><${Expires} /><//></div></section>
     <${Disconnected} />
     ${made && html`<${NewKey} made=${made.key} bucket=${made.bucket} close=${() => setMade(null)} />`}`;
-}
-
-function Connect() {
-  const [account, setAccount] = useState("");
-  const people = useQuery(() => user.administrator && read("ListAccounts"), []).data || [];
-  const others = people.filter(({ name, state }) => name !== user.name && state !== "disabled");
-  const [kind, setKind] = useState("devices");
-  const { data = [], error } = useQuery(() => request(`/api/${kind}`, { query: { account } }), [kind, account]);
-  const submit = async (body) => go("keys", (await request(`/api/${kind}`, { body })).accessKeyId);
-  const close = () => location.hash.includes("?") && go("keys"); // not if `submit` has opened the key
-  return html`<${FormDialog} title=${t("devices.connect")} action=${t("create")} close=${close} submit=${submit}>
-    <${Choice} label=${t("devices.kind")} hint=${t("devices.kind_hint")} name="kind" value=${kind} setValue=${setKind}
-      options=${[{ value: "devices", text: t("devices.kind_app") }, { value: "drives", text: t("devices.kind_drive") }]} />
-    ${others.length > 0 && html`<${Choice} label=${t("devices.whose")} name="account" value=${account} setValue=${setAccount}
-      before=${[{ value: "", text: t("devices.mine") }]} options=${others.map(({ name }) => ({ value: name, text: name }))} />`}
-    <${Field} label=${t("keys.name")} hint=${t(kind === "drives" ? "drives.name_hint" : "devices.name_hint")} name="name" required autofocus />
-    ${kind === "drives" ? html`<${DrivePlace} key=${account} places=${data} />` : html`<${Choice} label=${t("devices.place")} name="place"
-      options=${data.map(([value, hasBin]) => ({ value, text: sanitizeName(value) + (hasBin ? "" : t("devices.no_bin")) }))} />
-    <${Check} label=${t("devices.reuse")} name="reuse" />`}
-    <${ErrorNotice} error=${error} /><//>`;
 }
 
 /** The fields that give a new key access to one bucket. */

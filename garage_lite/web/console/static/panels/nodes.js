@@ -4,7 +4,7 @@ import { durabilityText, isMissed, isRemoved, lacksCopies, nodeName, withGroups 
 import { FormDialog } from "../parts/dialog.js";
 import { Icon } from "../parts/icon.js";
 import { positionOf, WorldMap } from "../parts/map.js";
-import { OnlyPaths, ZoneWarnings } from "../parts/problems.js";
+import { OnlyPaths, ZoneWarnings } from "../parts/health.js";
 import { Notice, ProgressBar, QueryResult } from "../parts/status.js";
 import { Title } from "../parts/title.js";
 import { to } from "../router.js";
@@ -20,7 +20,7 @@ import { MissingBlocks } from "./nodes/missing.js";
 import { RebalanceProgress } from "./nodes/rebalance.js";
 import { Role } from "./nodes/role.js";
 import { Staged } from "./nodes/staged.js";
-import { NodeState } from "./overview.js";
+import { NodeState } from "./nodes/state.js";
 
 const fetchNodes = async () => {
   const requests = [read("GetClusterStatus", { details: true }), read("GetClusterLayout", { details: true }), read("ListClusterTroubles"), read("GetNodeMembership")];

@@ -29,18 +29,19 @@ export async function newKeyFor(bucketId, name) {
   return key;
 }
 
-export function KeyDetails({ made, bucket }) {
+export function KeyDetails({ made, bucket, folder }) {
   const [address, setAddress] = useState(null);
   useEffect(() => {
     request("/api/endpoints").then(setAddress, () => setAddress({}));
   }, []);
-  return html`<dl class="facts">
+  return html`<dl class="facts app-values">
     <dt>${t("key.id")}</dt><dd><${Copyable} text=${made.accessKeyId} label=${t("key.id")} /></dd>
     <dt>${t("key.secret")}</dt><dd><${Copyable} text=${made.secretAccessKey} label=${t("key.secret")} secret /></dd>
     ${address?.s3 && html`
       <dt>${t("key.endpoint")}</dt><dd><${Address} of=${address} label=${t("key.endpoint")} /></dd>
       <dt>${t("key.region")}</dt><dd><${Copyable} text=${address.region} label=${t("key.region")} /></dd>`}
     ${bucket && html`<dt>${t("key.bucket")}</dt><dd><${Copyable} text=${bucket} label=${t("key.bucket")} /></dd>`}
+    ${folder && html`<dt>${t("devices.folder")}</dt><dd><${Copyable} text=${folder} label=${t("devices.folder")} /></dd>`}
   </dl>`;
 }
 

@@ -2,6 +2,7 @@
 import { change, read, useQuery } from "../../api.js";
 import { Copyable } from "../../parts/copy.js";
 import { Dialog, FormDialog, Password } from "../../parts/dialog.js";
+import { AdvancedSection } from "../../parts/folded.js";
 import { Icon } from "../../parts/icon.js";
 import { PagedList } from "../../parts/list.js";
 import { Qr } from "../../parts/qr.js";
@@ -51,7 +52,7 @@ export function Account({ name }) {
         }
         ${
           account.keys.length > 0 &&
-          html`<${Card} title=${t("keys.title")}>
+          html`<${Card} title=${t("shell.keys")}>
             <${PagedList} items=${account.keys} textOf=${(key) => `${key.name} ${key.accessKeyId}`}>${(shown) => html`<ul class="names">${shown.map(
             (key) => html`
           <li key=${key.accessKeyId}><a href=${to("keys", key.accessKeyId)}>${sanitizeName(key.name)}</a></li>`,
@@ -59,7 +60,8 @@ export function Account({ name }) {
         }
         <${Card} title=${t("undo.card")} hint=${t("undo.person_hint")}>
           <${UndoButton} by=${account.author} name=${account.name} places=${account.grants} /><//>
-        ${(!account.administrator || account.policy) && html`<${IdentityPolicy} holder=${account} hint=${t("people.policy_hint")} update=${update} />`}
+        ${(!account.administrator || account.policy) && html`<${AdvancedSection}>
+          <${IdentityPolicy} holder=${account} hint=${t("people.policy_hint")} update=${update} /><//>`}
         <${Actions} key="actions" account=${account} reload=${result.reload} /></div>`}<//>`;
 }
 

@@ -17,12 +17,12 @@ export function limitPolicy(bucket, access) {
 
 export function IdentityPolicy({ holder: { policy, unusedActions }, hint, update }) {
   const [open, setOpen] = useState(false);
-  return html`<section class="card stack narrow"><details open=${Boolean(policy)}><summary>${t("people.policy")}</summary><div class="stack">
+  return html`<section class="card stack narrow"><h2>${t("people.policy")}</h2>
       <p class="hint">${hint}</p>
       ${policy && html`<pre tabindex="0" role="region" aria-label=${t("people.policy")}>${policy}</pre>`}
       ${unusedActions?.length > 0 && html`<${Notice} kind="warn">${t("people.unused", { names: unusedActions.join(", ") })}<//>`}
       <div class="spread"><a href="/manual/accounts#identity-policies" target="_blank">${t("shell.manual")}</a>
-        <button class="button" onClick=${() => setOpen(true)}>${t("policy.edit")}</button></div></div></details>
+        <button class="button" onClick=${() => setOpen(true)}>${t("policy.edit")}</button></div>
     ${
       open &&
       html`<${FormDialog} title=${t("people.policy")} wide close=${() => setOpen(false)} submit=${(fields) => update({ policy: fields.policy.trim() })}>

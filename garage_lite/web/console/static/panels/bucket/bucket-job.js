@@ -31,8 +31,8 @@ export function useBucketJob(listing, canceling, bucketId, reload) {
   return { job, running, problems, cancel, attempt, setStarted, edited };
 }
 
-/** `texts` is the prefix of the keys of the texts that differ: "rewind" or "purge". `children` report `unlisted` of the failures. */
-export function Report({ job, title, texts, cancel, actions, progress, unlisted = 0, isIncomplete = job.failed > 0, children }) {
+/** `lead` begins the report. `texts` is the prefix of the keys of the texts that differ: "rewind" or "purge". `children` report `unlisted` of the failures. */
+export function Report({ job, lead, texts, cancel, actions, progress, unlisted = 0, isIncomplete = job.failed > 0, children }) {
   const { state, failed, preview } = job;
   const states = {
     running: t(`${texts}.running`, { n: job.scanned || job.examined }),
@@ -45,7 +45,7 @@ export function Report({ job, title, texts, cancel, actions, progress, unlisted 
     return key ? t(key, { times: job.generations?.map(withZone).join(" · ") }) : serverText(message);
   };
   const failures = job.failures.map(({ key, reason }) => `${key}: ${reason}`);
-  return html`<h3>${title}</h3>
+  return html`${lead}
     ${job.warnings.map((each) => html`<p key=${each.message} class="notice warn">${warning(each)}</p>`)}
     <${Job} status=${states[state]} progress=${state === "running" && (progress ?? { label: t(`${texts}.title`) })} actions=${actions} cancel=${cancel}>${children}
       ${failed > unlisted && html`<${Keys} title=${t(`${texts}.failures`, { n: failed - unlisted })} names=${failures} total=${failed - unlisted} />`}<//>`;

@@ -31,7 +31,7 @@ function PurgeForm({ bucketId, reload }) {
     </form>
     ${problems}
     ${previewed && job.writers.length > 0 && html`<${Writers} job=${job} choose=${(key) => preview(job.after, key || null)} />`}
-    ${job && html`<${Report} job=${job} title=${scopeText(job)} texts="purge" cancel=${cancel}>
+    ${job && html`<${Report} job=${job} lead=${html`<h3>${scopeText(job)}</h3>`} texts="purge" cancel=${cancel}>
       <${Tally} text="purge.versions" tally=${job.versions} />
       <${Tally} text="purge.markers" tally=${job.deleteMarkers} />
       <${Tally} text="purge.uploads" tally=${job.uploads} /><//>`}

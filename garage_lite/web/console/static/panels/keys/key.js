@@ -1,7 +1,8 @@
-// The page of one access key: its connection settings, permissions, renaming and deletion.
+// The page of one access key: its last use, its connection settings, its permissions, and its end.
+// With the name of a `setup`, the page has only the steps that connect that kind of device.
 import { change, read, request, useQuery } from "../../api.js";
-import { Copyable } from "../../parts/copy.js";
 import { Check, DialogButton, Field, FormDialog } from "../../parts/dialog.js";
+import { AdvancedSection } from "../../parts/folded.js";
 import { Icon } from "../../parts/icon.js";
 import { KeyDetails, describePolicyAccess, describePreset, rightsOf } from "../../parts/key.js";
 import { PagedList, sortedBy } from "../../parts/list.js";
@@ -12,65 +13,120 @@ import { go, to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
-import { placeOf } from "../accounts/levels.js";
 import { IdentityPolicy } from "../accounts/identity-policy.js";
+import { placeOf } from "../accounts/levels.js";
 import { keyBucketName } from "../bucket/name.js";
 import { Accidents } from "./accidents.js";
 import { Applications } from "./applications.js";
-import { Drive, isDrive } from "./drive.js";
+import { Drive } from "./drive.js";
 import { expiry } from "./expiry.js";
 import { LastUse } from "./last-use.js";
+import { isDrive, onlyPlace } from "./settings.js";
+import { Setup, setupsOf } from "./setup.js";
 
-export function Key({ id }) {
+export function Key({ id, setup }) {
   const result = useQuery(() => read("GetKeyInfo", { id, showSecretKey: "true" }), [id]);
-  const [dialog, setDialog] = useState(null);
-  const set = (body) => change("UpdateKey", body, { id }).then(result.reload);
-  const remove = async () => {
-    await (dialog === "lost" ? request("/api/devices/lost", { body: { accessKeyId: id } }) : change("DeleteKey", undefined, { id }));
+  const update = (body) => change("UpdateKey", body, { id }).then(result.reload);
+  const content = (key) => {
+    const policyHint = t(key.account ? "people.policy_narrows" : "people.policy_hint");
+    const advanced = html`<${AdvancedSection}><${Applications} accessKey=${key} />
+      <${IdentityPolicy} holder=${key} hint=${policyHint} update=${update} /><//>`;
+    if (!setupsOf(key).includes(setup))
+      return html`<${KeyPage} accessKey=${key} update=${update}>${advanced}<//>`;
+    return html`<${Title}>${t("steps.title", { name: sanitizeName(key.name) })}<//>
+      <${Setup} accessKey=${key} setup=${setup} />${advanced}`;
+  };
+  return html`<a class="row back" href=${to("keys")}><${Icon} name="back" />${t("shell.keys")}</a>
+    <${QueryResult} result=${result}>${content}<//>`;
+}
+
+function KeyPage({ accessKey: key, update, children }) {
+  const id = key.accessKeyId;
+  const [ending, setEnding] = useState(null);
+  const place = onlyPlace(key);
+  const details = isDrive(key)
+    ? html`<${Drive} made=${key} />`
+    : html`<${KeyDetails} made=${key} bucket=${place?.bucketName} folder=${place?.prefix} />`;
+  const setupLink = (
+    setup,
+  ) => html`<a key=${setup} class="button small" href=${to("keys", id, setup)}>
+    ${t(`devices.kind_${setup}`)}</a>`;
+  const setups = setupsOf(key);
+  const allowCreating = ({ target }) =>
+    withToast(
+      () => update({ [target.checked ? "allow" : "deny"]: { createBucket: true } }),
+      t("saved"),
+    );
+  return html`
+    <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div class="row">${expiry(key)}
+      <button class="button danger" onClick=${() => setEnding("lost")}>${t("devices.lost")}</button></div></header>
+    <${LastUse} id=${id} />
+    <${Card} kind="narrow" title=${t("key.facts")}>${details}
+      ${
+        setups.length > 0 &&
+        html`<div class="stack tight"><p>${t("steps.show")}</p>
+        <div class="row">${setups.map(setupLink)}</div></div>`
+      }<//>
+    <${Accidents} accessKey=${key} />
+    <${Card} kind="narrow" title=${t("key.rights")}>
+      ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
+      <${Places} accessKey=${key} />
+      ${
+        !key.account &&
+        html`<${Check} label=${t("key.create_buckets")} checked=${key.permissions.createBucket}
+        onChange=${allowCreating} />`
+      }<//>
+    ${children}
+    <div class="row"><${DialogButton} label=${t("key.rename")} action=${t("save")} submit=${update}>
+        <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>
+      <button class="button danger" onClick=${() => setEnding("delete")}>
+        <${Icon} name="trash" />${t("key.delete")}</button></div>
+    ${ending && html`<${EndDialog} accessKey=${key} ending=${ending} close=${() => setEnding(null)} />`}`;
+}
+
+/** `ending` is "delete", or "lost", which also ends the logins of the key's owner. */
+function EndDialog({ accessKey: { accessKeyId: id, name, account }, ending, close }) {
+  const submit = async () => {
+    if (ending === "lost") await request("/api/devices/lost", { body: { accessKeyId: id } });
+    else await change("DeleteKey", undefined, { id });
     toast(t("key.deleted"));
     go("keys");
   };
-  return html`
-    <a class="row back" href=${to("keys")}><${Icon} name="back" />${t("shell.keys")}</a>
-    <${QueryResult} result=${result}>${(key) => html`
-      <header class="spread"><${Title}>${sanitizeName(key.name)}<//><div class="row">${expiry(key)}
-        <button class="button danger" onClick=${() => setDialog("lost")}>${t("devices.lost")}</button></div></header>
-      <${Card} kind="narrow" title=${t("key.facts")}><${isDrive(key) ? Drive : Details} made=${key} /><//>
-      <${LastUse} id=${id} />
-      <${Applications} accessKey=${key} />
-      <${Accidents} accessKey=${key} />
-      <${Card} kind="narrow" title=${t("key.rights")}>
-        ${key.account && html`<p>${t("people.key_of", { name: key.account })}</p>`}
-        <${Places} accessKey=${key} />
-        ${!key.account && html`<${Check} label=${t("key.create_buckets")} checked=${key.permissions.createBucket}
-          onChange=${(event) => withToast(() => set({ [event.target.checked ? "allow" : "deny"]: { createBucket: true } }), t("saved"))} />`}<//>
-      <${IdentityPolicy} holder=${key} hint=${t(key.account ? "people.policy_narrows" : "people.policy_hint")} update=${set} />
-      <div class="row"><${DialogButton} label=${t("key.rename")} action=${t("save")} submit=${set}>
-        <${Field} label=${t("keys.name")} name="name" required autofocus maxlength="100" defaultValue=${key.name} /><//>
-        <button class="button danger" onClick=${() => setDialog("delete")}><${Icon} name="trash" />${t("key.delete")}</button></div>
-      ${["delete", "lost"].includes(dialog) && html`<${FormDialog} title=${t(`key.${dialog}_sure`, { name: key.name })} action=${t("delete")} danger close=${() => setDialog(null)} submit=${remove}>
-        <p>${t(`key.${dialog}_hint`, { name: key.account ?? "admin" })}</p>
-        <p>${t("undo.stays_possible")}</p>
-        ${dialog === "lost" && !key.account && user.inCluster && html`<p>${t("devices.other_boxes")}</p>`}<//>`}`}<//>`;
-}
-
-function Details({ made }) {
-  const { bucketName, prefix } = made.identityBuckets?.length === 1 && made.identityBuckets[0];
-  return html`<${KeyDetails} made=${made} bucket=${bucketName} />
-    ${prefix && html`<p>${t("devices.enter_folder")}</p><${Copyable} text=${prefix} label=${t("devices.folder")} />`}`;
+  return html`<${FormDialog} title=${t(`key.${ending}_sure`, { name })} action=${t("delete")} danger
+      close=${close} submit=${submit}>
+    <p>${t(`key.${ending}_hint`, { name: account ?? "admin" })}</p>
+    <p>${t("undo.stays_possible")}</p>
+    ${ending === "lost" && !account && user.inCluster && html`<p>${t("devices.other_boxes")}</p>`}<//>`;
 }
 
 /** The buckets and folders that a key reaches, by any kind of grant. */
-function Places({ accessKey: { account, buckets, presets = [], identityBuckets = [], policyBuckets = [] } }) {
+function Places({
+  accessKey: { account, buckets, presets = [], identityBuckets = [], policyBuckets = [] },
+}) {
   const place = (id, name, text) => ({ href: to("buckets", id, "access"), name, text });
-  const places = sortedBy([
-    ...buckets.map((each) => place(each.id, keyBucketName(each), rightsOf(each.permissions).map((right) => t(`access.${right}`)).join(", "))),
+  const rightsText = ({ permissions }) =>
+    rightsOf(permissions)
+      .map((right) => t(`access.${right}`))
+      .join(", ");
+  const folder = ({ bucketId, bucketName, prefix }) => ({
+    href: to("buckets", bucketId, "files", { at: prefix }),
+    name: placeOf({ bucketName, folder: prefix }),
+  });
+  const all = [
+    ...buckets.map((each) => place(each.id, keyBucketName(each), rightsText(each))),
     ...presets.map((each) => place(each.bucketId, each.bucketName, describePreset(each))),
-    ...identityBuckets.map(({ bucketId, bucketName, prefix }) => (
-      { href: to("buckets", bucketId, "files", { at: prefix }), name: placeOf({ bucketName, folder: prefix }) })),
-    ...policyBuckets.map((each) => place(each.bucketId, each.bucketName, describePolicyAccess(each))),
-  ], ({ name }) => name);
-  if (!places.length) return html`<p class="soft">${t("keys.no_bucket")}</p>${!account && html`<p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}`;
-  return html`<${PagedList} items=${places} textOf=${({ name }) => name}>${(shown) => html`<ul class="names">${shown.map(({ href, name, text }) => html`
-    <li><a href=${href}>${name}</a>${text && html`<span class="soft">${text}</span>`}</li>`)}</ul>`}<//>`;
+    ...identityBuckets.map(folder),
+    ...policyBuckets.map((each) =>
+      place(each.bucketId, each.bucketName, describePolicyAccess(each)),
+    ),
+  ];
+  if (!all.length) {
+    return html`<p class="soft">${t("keys.no_bucket")}</p>
+      ${!account && html`<p><a href=${to("buckets")}>${t("key.give_bucket")}</a></p>`}`;
+  }
+  const nameOf = ({ name }) => name;
+  const row = ({ href, name, text }) =>
+    html`<li><a href=${href}>${name}</a>${text && html`<span class="soft">${text}</span>`}</li>`;
+  return html`<${PagedList} items=${sortedBy(all, nameOf)} textOf=${nameOf}>
+    ${(shown) => html`<ul class="names">${shown.map(row)}</ul>`}<//>`;
 }

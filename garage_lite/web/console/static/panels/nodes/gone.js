@@ -5,7 +5,7 @@
 import { change, read, useQuery } from "../../api.js";
 import { named } from "../../cluster.js";
 import { Check, FormDialog, Password } from "../../parts/dialog.js";
-import { Health } from "../../parts/problems.js";
+import { Health } from "../../parts/health.js";
 import { Notice, QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { to } from "../../router.js";

@@ -3,7 +3,7 @@
 import { change, read, request, useQuery } from "../../api.js";
 import { membershipSummary, named } from "../../cluster.js";
 import { DialogButton, Field, FormDialog, Password, VERBATIM } from "../../parts/dialog.js";
-import { Health } from "../../parts/problems.js";
+import { Health } from "../../parts/health.js";
 import { Card, Notice, QueryResult, Spinner } from "../../parts/status.js";
 import { Title } from "../../parts/title.js";
 import { go, to } from "../../router.js";

@@ -3,13 +3,13 @@
 import { change, useQuery } from "../../api.js";
 import { durabilityText, nodeName, PARTITIONS } from "../../cluster.js";
 import { DialogButton, Password } from "../../parts/dialog.js";
-import { ZoneWarnings } from "../../parts/problems.js";
+import { ZoneWarnings } from "../../parts/health.js";
 import { Card, ErrorNotice, Notice, QueryResult } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, duration, serverText, t } from "../../texts.js";
 import { NumberInput } from "../../typed.js";
 import { html, useState } from "../../view.js";
-import { fetchStatistics } from "../overview.js";
+import { fetchStatistics } from "../overview/room.js";
 
 /**
  * Estimate the data that each node receives, as [{id, bytes}], from the stored bytes and the node's

@@ -3,7 +3,7 @@ import { onNode, request } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { DialogButton, Password } from "../../parts/dialog.js";
 import { Job } from "../../parts/job.js";
-import { LostFiles } from "../../parts/problems.js";
+import { LostFiles } from "../../parts/health.js";
 import { Notice } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, number, serverText, t } from "../../texts.js";

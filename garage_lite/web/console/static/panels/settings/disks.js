@@ -3,7 +3,7 @@ import { onNode, read, request, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
 import { Dialog } from "../../parts/dialog.js";
 import { useJobs } from "../../parts/job.js";
-import { FileSystemWarnings } from "../../parts/problems.js";
+import { FileSystemWarnings } from "../../parts/health.js";
 import { Card, ErrorNotice, Notice, ProgressBar, Spinner, Tag } from "../../parts/status.js";
 import { reloadAfter } from "../../parts/toasts.js";
 import { bytes, dateTime, serverText, t } from "../../texts.js";

@@ -9,7 +9,7 @@ import { bytes, dateTime, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 import { IntervalField, volumeFacts } from "./backup/add.js";
 import { FriendOffer, OfferField, OwnNeed, SmallOffer, useBuckets } from "./backup/plan.js";
-import { diskTitle } from "./backup/unused-disk.js";
+import { diskTitle } from "./backup/summary.js";
 import { RecoverySheet } from "./backup/sheet.js";
 import { fetchStatus, titleOf } from "./backup/summary.js";
 

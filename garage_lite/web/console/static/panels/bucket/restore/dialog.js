@@ -3,6 +3,7 @@
 import { read, useQuery } from "../../../api.js";
 import { announceChange } from "../../../folder-jobs.js";
 import { Check, Dialog, Field, withFields } from "../../../parts/dialog.js";
+import { MoreOptions } from "../../../parts/folded.js";
 import { useJobs } from "../../../parts/job.js";
 import { Choice } from "../../../parts/list.js";
 import { QueryResult } from "../../../parts/status.js";
@@ -137,14 +138,19 @@ export function GoBackSteps({
 
   const removal = html`<${Check} label=${t("rewind.remove")} hint=${t("rewind.remove_hint")}
     checked=${chosen.removes} onChange=${({ target }) => edit({ removes: target.checked })} />`;
+  const hasOptions = sources.destinations.length > 0 || sources.used.includes(VERSIONS);
   const preview = html`<${Preview} key=${attempt} ...${{ sources, requestTo, report, outcome }}
     removes=${chosen.removes} onStarted=${() => reload().then(() => setAttempt(0))} />`;
   return html`<div class="stack tight">
     <form class="go-back" onSubmit=${withFields(() => setAttempt(attempt + 1))}>
       <p>${t("rewind.hint", { name: sanitizeName(`${titleOf(bucket)}/${path}`.replace(/\/$/, "")) })}</p>
       <${TimeField} time=${chosen.time} choose=${(typed) => edit({ time: typed })} required />
-      <${SourceChoice} sources=${sources} choose=${(source) => edit({ source })} />
-      ${sources.used.includes(VERSIONS) && removal}
-      <div class="actions"><button class="button">${t("rewind.preview")}</button></div></form>
+      <button class="button ${attempt ? "" : "primary"}">${t("rewind.preview")}</button>
+      ${
+        hasOptions &&
+        html`<${MoreOptions}>
+        <${SourceChoice} sources=${sources} choose=${(source) => edit({ source })} />
+        ${sources.used.includes(VERSIONS) && removal}<//>`
+      }</form>
     ${attempt ? preview : job && [report(job), outcome?.(job)]}</div>`;
 }

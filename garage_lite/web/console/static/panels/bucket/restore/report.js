@@ -51,7 +51,7 @@ function Replaced({ job: { by, newFolder, replaced } }) {
 function adviceForGone(job, sources) {
   if (!user.administrator) return t("rewind.ask");
   if (job.destination || !sources.destinations.length) return t("rewind.gone_other_copy");
-  return t(job.by ? "undo.gone_backup" : "rewind.gone_backup");
+  return t("rewind.gone_backup");
 }
 
 /** The files that need the user's attention, each kind with what can be done about it. */
@@ -80,16 +80,14 @@ export function RestoreReport({ job, sources, close }) {
     ${t(isPaused ? "destination.resume" : "destination.pause")}<//>`;
   const tally = (text, counted) =>
     counted?.objects > 0 && html`<${Tally} text=${text} tally=${counted} shown=${EXAMPLES} />`;
+  const restored = tally(preview ? "rewind.to_restore" : "rewind.restored", job.restored);
+  const lead = html`<div class="restore-lead">${restored}</div>`;
   const at = folderOf(job) + (newFolder ? `${newFolder}/` : "");
   const link = html`<a href=${to("buckets", job.bucketId, "files", { at })} onClick=${close}>${t("rewind.open")}</a>`;
-  return html`<${Report} job=${job} title=${titleOf(job)} isIncomplete=${leavesOut(job)}
+  return html`<${Report} job=${job} lead=${lead} isIncomplete=${leavesOut(job)}
     texts="rewind" unlisted=${job.notSent?.objects}
     cancel=${isActive && { label: t("rewind.stop"), run: () => attempt(cancel(job)) }}
     actions=${isActive && destination && actions} progress=${isRunning(job) && shownProgress(job)}>
-    <p>${t("rewind.uses", { name: sources.nameOf(destination) })}
-      ${" "}${!preview && t("rewind.started", { when: dateTime(job.startedAt) })}
-      ${" "}${isActive && t("rewind.continues")}</p>
-    ${tally(preview ? "rewind.to_restore" : "rewind.restored", job.restored)}
     <${Replaced} job=${job} />
     ${tally("rewind.beside", job.beside)}
     ${tally(preview ? "rewind.to_delete" : "rewind.deleted", job.deleted)}
@@ -97,5 +95,8 @@ export function RestoreReport({ job, sources, close }) {
     <${Exceptions} job=${job} sources=${sources} />
     ${job.namesFile && html`<p class="soft small-text">${t("retrieve.names_file", { path: job.namesFile })}</p>`}
     ${newFolder && job.restored.objects > 0 && html`<p>${t("rewind.into_folder", { name: sanitizeName(at) })}</p>`}
+    <p class="soft small-text"><span>${titleOf(job)}</span>. ${t("rewind.uses", { name: sources.nameOf(destination) })}
+      ${" "}${!preview && t("rewind.started", { when: dateTime(job.startedAt) })}
+      ${" "}${isActive && t("rewind.continues")}</p>
     ${!preview && job.restored.objects > 0 && link}<${ErrorNotice} error=${error} /><//>`;
 }

@@ -1,6 +1,7 @@
 // The steps of an Undo, which brings back what one device or person deleted or overwrote.
 import { useQuery } from "../../../api.js";
 import { Check, withFields } from "../../../parts/dialog.js";
+import { MoreOptions } from "../../../parts/folded.js";
 import { Job } from "../../../parts/job.js";
 import { ErrorNotice, Notice, Spinner } from "../../../parts/status.js";
 import { date, sanitizeName, t } from "../../../texts.js";
@@ -45,6 +46,8 @@ export function UndoSteps({ bucket, status, job, reload, close, author, alert, o
   const [attempt, setAttempt] = useState(0);
   // The days of the last preview stay on the screen while the next one runs.
   const [previewed, setPreviewed] = useState(null);
+  const [showsOptions, setShowsOptions] = useState(false);
+  const showDays = showsOptions ? null : () => setShowsOptions(true);
   const sources = useSources({
     status,
     bucketId: bucket.id,
@@ -64,7 +67,7 @@ export function UndoSteps({ bucket, status, job, reload, close, author, alert, o
   };
   const requestTo = (destination) => undoRequest(bucket, author, chosen, destination);
   const report = (shown) => html`<${RestoreReport} job=${shown} ...${{ sources, close }} />
-    ${!isRunning(shown) && html`<${Advice} job=${shown} ...${{ alert, chosen, previewWith }} />`}
+    ${!isRunning(shown) && html`<${Advice} job=${shown} ...${{ alert, chosen, previewWith, showDays }} />`}
     ${mayNeedOlderBackup(shown, sources) && html`<${OlderBackup} goBack=${goBack} />`}`;
   if (isRunning(job))
     return html`<div class="stack">${!ownJob && warn(t("undo.busy"))}${report(job)}</div>`;
@@ -77,15 +80,20 @@ export function UndoSteps({ bucket, status, job, reload, close, author, alert, o
   const removal = html`<${Check} label=${t("undo.remove", author)} hint=${t("undo.remove_hint")}
     checked=${chosen.removes} onChange=${({ target }) => previewWith({ removes: target.checked })} />`;
   const chooseDay = (time) => previewWith({ time });
+  // An alert knows when the damage began. Without one, the day is the dialog's only question.
+  const days =
+    withDays &&
+    html`<${Days} job=${withDays} time=${chosen.time} alertTime=${alertTime}
+    choose=${chooseDay} />`;
   return html`<div class="stack tight">
     <p>${t("undo.hint", { name: author.name, place: sanitizeName(titleOf(bucket)) })}</p>
-    ${withDays && html`<${Days} job=${withDays} time=${chosen.time} alertTime=${alertTime} choose=${chooseDay} />`}
+    ${!alert && days}
     <${ExpiredDays} since=${alert?.expiredSince} time=${chosen.time} choose=${chooseDay} />
     <form key="options" class="go-back undo-options" onSubmit=${withFields(() => previewWith({}))}>
-      <details><summary>${t("undo.options")}</summary><div class="stack">
+      <${MoreOptions} isOpen=${showsOptions} setOpen=${setShowsOptions}>${alert && days}
         <${TimeField} key=${attempt} time=${chosen.time} choose=${(time) => edit({ time })} />
         <${SourceChoice} sources=${sources} choose=${(source) => previewWith({ source })} />
-        ${sources.used.includes(VERSIONS) && removal}</div></details>
+        ${sources.used.includes(VERSIONS) && removal}<//>
       <button class="button small">${t("rewind.preview")}</button></form>
     ${step === "preview" && preview}
     ${step === "result" && ownJob && [report(ownJob), outcome?.(ownJob)]}</div>`;
@@ -100,14 +108,21 @@ function ExpiredDays({ since, time, choose }) {
 }
 
 /** What the user may want to change after a preview or an Undo. */
-function Advice({ job, alert, chosen, previewWith }) {
+function Advice({ job, alert, chosen, previewWith, showDays }) {
   const isLate = alert && Date.parse(job.to) > Date.parse(alert.firstAt);
   const hasEarlier = alert && job.preview && job.earlier > 0;
   const offersSuspect = job.suspect.objects > 0 || (job.preview && chosen.includesSuspect);
   const suspect = html`<${Check} label=${t("undo.include_suspect")} hint=${t("undo.include_suspect_hint")}
     checked=${chosen.includesSuspect} onChange=${({ target }) => previewWith({ includesSuspect: target.checked })} />`;
+  const button =
+    showDays &&
+    html`<button class="button small" onClick=${showDays}>${t("undo.show_days")}</button>`;
   return html`${offersSuspect && suspect}
-    ${hasEarlier && warn(t(isLate ? "undo.too_late" : "undo.earlier", { n: job.earlier }))}`;
+    ${
+      hasEarlier &&
+      html`<${Notice} kind="warn" action=${button}>
+      ${t(isLate ? "undo.too_late" : "undo.earlier", { n: job.earlier })}<//>`
+    }`;
 }
 
 function mayNeedOlderBackup(job, sources) {

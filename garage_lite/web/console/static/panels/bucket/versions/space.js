@@ -48,13 +48,10 @@ function Row({ buckets, reload, children }) {
     <${Empty} texts="space" label=${t("space.free")} buckets=${buckets.filter(canBeFreed)} reload=${reload} /></div>`;
 }
 
-/** The total for a problem with this `detail`. A dialog here would close when the problem ends. */
+/** The total for a problem with this `detail`. */
 export function SpaceSummary({ detail: { account, bucketId } }) {
-  const detail = { account, bucketId };
-  const result = useQuery((signal) => fetchSpace(signal, detail), []);
-  const link = html`<a class="button" href=${to("buckets", "space", detail)}>${t("space.free")}</a>`;
-  return html`<${QueryResult} result=${result}>${(all) => html`<div class="spread">${spaceText(all)}
-    ${all.some(canBeFreed) && link}</div>`}<//>`;
+  const result = useQuery((signal) => fetchSpace(signal, { account, bucketId }), []);
+  return html`<${QueryResult} result=${result}>${(all) => html`<p>${spaceText(all)}</p>`}<//>`;
 }
 
 /** A reload keeps the order of the buckets, because a dialog is not modal once its row moves. */

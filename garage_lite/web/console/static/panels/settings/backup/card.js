@@ -1,8 +1,9 @@
 // The scheduled backups: each destination with its state, its history and its actions.
 import { change, read, request, useQuery } from "../../../api.js";
 import { AsyncButton } from "../../../parts/async-button.js";
-import { Dialog, FormDialog, Password } from "../../../parts/dialog.js";
+import { FormDialog, Password } from "../../../parts/dialog.js";
 import { Job, useJobs } from "../../../parts/job.js";
+import { openMenu } from "../../../parts/menu.js";
 import { Notice, QueryResult, Tag } from "../../../parts/status.js";
 import { reloadAfter } from "../../../parts/toasts.js";
 import { parseRoute, to } from "../../../router.js";
@@ -45,10 +46,10 @@ export function Backup() {
         ${lastGood && html`<p class="soft">${t("backup.last_in")} <span class="mono">${sanitizeName(lastGood.folder)}</span></p>`}`}
       <div class=${destinations.length ? "stack transfer" : ""}>
         ${destinations.length > 0 && destinations.every(({ kind }) => kind === "folder") && html`<p class="hint">${t("destination.only_here")}</p>`}
-        <div><button class="button" onClick=${() => setAdding(true)}>${t(destinations.length ? "destination.add" : "backup.set_up")}</button></div></div></div>`}<//>
+        <div><button class="button ${destinations.length ? "" : "primary"}" onClick=${() => setAdding(true)}>${t(destinations.length ? "destination.add" : "backup.set_up")}</button></div></div></div>`}<//>
     ${isAdding && html`<${AddDialog} suggested=${suggested} close=${closeAdding} added=${added} />`}
     ${ChosenDialog && html`<${ChosenDialog} entry=${chosen} title=${titleOf(chosen, places[chosen.destination])} dialog=${dialog}
-      open=${(name) => setDialog({ ...dialog, name })} close=${() => setDialog(null)} reload=${result.reload} />`}</section>`;
+      close=${() => setDialog(null)} reload=${result.reload} />`}</section>`;
 }
 
 const isIdle = ({ rotation, state }) => !rotation?.isAway && state === "idle";
@@ -84,25 +85,27 @@ function Destination({ entry, place, open, reload }) {
     <div class="row">
       ${(mayRun || isPaused) && html`<${AsyncButton} key="main" class="button primary" run=${start(isPaused ? "ResumeBackup" : "StartBackup")}>
         ${t(isPaused ? "destination.resume" : "backup.now")}<//>`}
-      <button key="menu" class="button" aria-haspopup="dialog" onClick=${() => open("menu")}>${t("destination.more")}</button></div></article>`;
+      <button key="menu" class="button" aria-haspopup="menu"
+        onClick=${(event) => openMenu(event, menuOf(entry, titleOf(entry, place), open, start))}>${t("destination.more")}</button></div></article>`;
 }
 
-function Menu({ entry, title, open, close, reload }) {
-  const { destination } = entry;
+/** `open(name)` opens one of DIALOGS, and `start(operation)` returns a function that calls it. */
+function menuOf(entry, title, open, start) {
   const isHere = !entry.rotation?.isAway;
   const hasBackup = Boolean(entry.lastGood) || entry.generations > 0;
-  const start = (operation) => {
-    close();
-    reloadAfter(change(operation, undefined, { destination }), reload);
-  };
-  const item = (text, act, name) => html`<button key=${name} class="button quiet" onClick=${() => act(name)}>${t(text)}</button>`;
-  return html`<${Dialog} title=${title} close=${close}><div class="entry-menu">
-    ${hasBackup && isHere && html`<a class="button quiet" href=${to("settings", "backup", { destination })}>${t("retrieve.title")}</a>`}
-    ${hasBackup && isIdle(entry) && item("backup.verify", start, "VerifyBackup")}
-    ${item("sheet.title", open, "sheet")}${entry.isEncrypted && item("sheet.change", open, "passphrase")}
-    ${isHere && [item("plan.choose", open, "buckets"), item("destination.change", open, "settings")]}
-    ${entry.state !== "paused" && item("destination.pause", start, "PauseBackup")}${item("destination.off", open, "off")}</div>
-    <div class="actions"><button class="button" onClick=${close}>${t("close")}</button></div><//>`;
+  const dialog = (icon, text, name) => ({ icon, text: t(text), run: () => open(name) });
+  const files = to("settings", "backup", { destination: entry.destination });
+  const items = [
+    hasBackup && isHere && { icon: "history", text: t("retrieve.title"), href: files },
+    hasBackup && isIdle(entry) && { icon: "check", text: t("backup.verify"), run: start("VerifyBackup") },
+    dialog("file", "sheet.title", "sheet"),
+    entry.isEncrypted && dialog("lock", "sheet.change", "passphrase"),
+    isHere && dialog("folders", "plan.choose", "buckets"),
+    isHere && dialog("settings", "destination.change", "settings"),
+    entry.state !== "paused" && { icon: "pause", text: t("destination.pause"), run: start("PauseBackup") },
+    dialog("close", "destination.off", "off"),
+  ];
+  return { title, items };
 }
 
 function OffDialog({ entry: { destination, isEncrypted }, title, ...form }) {
@@ -111,4 +114,4 @@ function OffDialog({ entry: { destination, isEncrypted }, title, ...form }) {
     <p>${t("backup.off_hint")}</p>${isEncrypted && html`<${Notice} kind="warn">${t("destination.off_encrypted")}<//>`}<${Password} /><//>`;
 }
 
-const DIALOGS = { menu: Menu, off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet, passphrase: PassphraseDialog };
+const DIALOGS = { off: OffDialog, buckets: BucketsDialog, settings: SettingsDialog, history: SettingsDialog, sheet: RecoverySheet, confirm: RecoverySheet, passphrase: PassphraseDialog };

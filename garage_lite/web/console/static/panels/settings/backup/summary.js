@@ -1,9 +1,7 @@
-// The state of the backups in brief, for the overview. Its list of problems shows their errors.
+// The state of the backups in brief, and the names of their destinations.
 import { read } from "../../../api.js";
 import { emit } from "../../../events.js";
-import { Job } from "../../../parts/job.js";
-import { Notice, Tag } from "../../../parts/status.js";
-import { to } from "../../../router.js";
+import { Tag } from "../../../parts/status.js";
 import { bytes, dateTime, duration, percent, relative, sanitizeName, t } from "../../../texts.js";
 import { html } from "../../../view.js";
 import { useDisks } from "./second-copy.js";
@@ -46,6 +44,8 @@ export function titleOf({ destination, kind }, place) {
   return place.sharesTitle ? `${title} (${name})` : title;
 }
 
+export const diskTitle = ({ model, kind, name }) => `${sanitizeName(model) || t(`storage.kind_${kind}`)} (${name})`;
+
 export function namesOf(items) {
   const names = items.slice(0, NAMES_MAX).map(({ name }) => sanitizeName(name)).join(", ");
   return items.length > NAMES_MAX ? `${names} ${t("loss.more", { n: items.length - NAMES_MAX })}` : names;
@@ -71,20 +71,4 @@ export function progressOf({ state, progress, waiting, isPaused }) {
     secondsLeft > 0 && t("backup.time_left", { time: duration(Math.ceil(secondsLeft / unit) * unit) }),
   ];
   return { label: phase, share, text: [phase, ...amounts].filter(Boolean).join(" · ") };
-}
-
-/** Another node may back a cluster up, so a member without backups gets only a hint. */
-export function BackupSummary({ status, places, isCluster }) {
-  const link = html`<a class="button small" href=${to("settings")}>${t("backup.title")}</a>`;
-  if (status?.isTrialRestore) return html`<${Notice} kind="warn" action=${link}>${t("backup.trial")}<//>`;
-  if (!status || status.unavailableReason) return null;
-  const { destinations, lastGood } = status;
-  if (!destinations.length && !lastGood) {
-    return html`<${Notice} kind=${isCluster ? "" : "warn"} action=${link}>${t(isCluster ? "backup.none_in_cluster" : "backup.none_hint")}<//>`;
-  }
-  return html`<section class="card stack"><div class="spread"><h2>${t("backup.title")}</h2><a href=${to("settings")}>${t("backup.manage")}</a></div>
-    ${destinations.map((each) => html`<div key=${each.destination} class="stack tight"><h3>${titleOf(each, places[each.destination])}</h3>
-      <${LastGood} ...${each} /><${Job} progress=${progressOf(each)} /></div>`)}
-    ${status.inNoBackup.length > 0 && html`<${Notice} kind="warn">${t("backup.in_none", { names: namesOf(status.inNoBackup) })}<//>`}
-    ${!destinations.length && html`<${LastGood} lastGood=${lastGood} /><p class="soft">${t("backup.off")}</p>`}</section>`;
 }
