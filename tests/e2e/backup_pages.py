@@ -25,7 +25,7 @@ def press(page, name):
 
 def from_menu(page, name, destination=None):
     (destination or page).get_by_role("button", name="Restore and more").last.click()
-    page.get_by_role("dialog").get_by_text(name, exact=True).click()
+    page.get_by_role("menuitem", name=name, exact=True).click()
 
 
 def log_in(page, box, password):

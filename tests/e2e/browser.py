@@ -9,6 +9,7 @@ other than the node.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -114,6 +115,18 @@ def confirm(within, button):
     """Type the password and press the button."""
     within.locator("[name=password]").fill(PASSWORD)
     within.get_by_role("button", name=button, exact=True).click()
+
+
+def more_options(within):
+    """Open "More options" in a dialog or on a page of the wizard, unless it is open."""
+    summary = within.locator("summary", has_text=re.compile("More options|Plus d’options")).last
+    if not summary.evaluate("summary => summary.parentElement.open"):
+        summary.click()
+
+
+def open_advanced(page):
+    """Open the section "Advanced" on the page of a device or a person."""
+    page.locator("main summary", has_text=re.compile("^(Advanced|Avancé)$")).click()
 
 
 def picture(page: Page, name: str, *, full_page: bool = True) -> None:

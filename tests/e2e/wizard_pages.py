@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import PASSWORD
+from tests.e2e.browser import PASSWORD, more_options
 
 ICON = "/static/icon.svg"
 """The browser may request this at any time, even while a test has stopped the appliance."""
@@ -28,6 +28,7 @@ def see(page: Page, title: str) -> None:
 
 
 def open_options(page: Page) -> None:
+    more_options(page)
     page.get_by_role("link", name="Encrypt your files, or set up an application").click()
     see(page, "What will you store first?")
 
