@@ -24,6 +24,7 @@ ALLOWED_KEYS = {
         "role.*",
         "shell.nodes",
         "staged.*",
+        "traffic.title",
     ],
     "a value that an S3 app asks for": [
         "connect.bucket",
