@@ -12,10 +12,12 @@ from playwright.sync_api import expect
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, picture
 from tests.e2e.files_page import go_to, navigation
+from tests.e2e.overview_page import problem
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
 from tests.support.waiting import until
 
 NEW_PASSWORD = "another long passphrase"
+NO_BACKUP = "Without a backup, your files are lost if the box’s disk fails."
 SLOW = {"timeout": 60_000}
 
 
@@ -38,6 +40,11 @@ def log_in(page, box, password):
 def open_overview(page):
     expect(navigation(page)).to_be_visible(**SLOW)
     go_to(page, "Overview")
+
+
+def open_backup_dialog(page, sentence=NO_BACKUP):
+    """Press the button of the problem on Overview that says that there is no backup."""
+    problem(page, sentence).get_by_role("link", name="Set up a backup").click()
 
 
 def usb_disk(contents):

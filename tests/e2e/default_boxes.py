@@ -20,7 +20,7 @@ from playwright.sync_api import Locator, Page, Playwright, expect
 
 from garage_lite.web.i18n import translate
 from tests.cluster.machines import Machine
-from tests.e2e.browser import NAME, PASSWORD, Watched, launch, opened
+from tests.e2e.browser import NAME, PASSWORD, Watched, launch, more_options, opened
 from tests.e2e.files_page import from_header_menu, go_to
 from tests.support.waiting import until
 
@@ -187,6 +187,7 @@ def start_cluster(page: Page, box: Box) -> None:
     see_title(page, "storage.title")
     press(page, "setup.next")
     see_title(page, "connect.title")
+    more_options(page)
     page.get_by_role("link", name=t("setup.options")).click()
     page.locator("[name=purpose][value=backups]").check()
     type_into(page, "bucket.name", "files")
@@ -197,7 +198,8 @@ def set_up(page: Page, box: Box) -> None:
     start_cluster(page, box)
     press(page, "connect.test")
     expect(page.get_by_text(t("connect.works"))).to_be_visible()
-    press(page, "connect.finish")
+    more_options(page)
+    press(page, "setup.next_done")
     expect(page.get_by_text(t("network.two_nodes"))).to_be_visible()
     page.get_by_role("link", name=t("done.console")).click()
 

@@ -33,6 +33,13 @@ def open_options(page: Page) -> None:
     see(page, "What will you store first?")
 
 
+def finish(page: Page) -> None:
+    see(page, "Start using your storage")
+    more_options(page)
+    page.get_by_role("button", name="Finish").click()
+    see(page, "Your box is ready")
+
+
 def log_in(page: Page, box: Appliance) -> None:
     page.goto(box.url)
     page.get_by_label("Password", exact=True).fill(PASSWORD)
