@@ -16,7 +16,7 @@ import { diskTitle, namesOf, titleOf } from "../settings/backup/summary.js";
 
 /** These notices need the owner. The others report work that ends by itself. */
 export const STALLED_NOTICES = ["no_report", "alarm", "copying_paused", "compaction_stopped"];
-const OFFLINE_NOTICES = ["offline", "cut_off"];
+const OWNER_NOTICES = [...STALLED_NOTICES, "blocked", "no_layout", "offline", "stalled"];
 
 /**
  * `facts` has the responses `current` (the troubles), `nodes` and `membership`. It also has
@@ -35,38 +35,40 @@ export function problemsOf(facts) {
 }
 
 /** Return a plain sentence. A box on its own is "this box", whatever its host name. */
-function plain(text, values, { nodes }) {
-  if (nodes.length > 1) return t(text, values);
+function plain(text, values, { nodes }, nodeId) {
+  if (nodes.length > 1 || (nodeId && nodeId !== user.nodeId)) return t(text, values);
   const box = t("problem.this_box");
   const sentence = t(text, { ...values, name: box, names: box });
   return sentence.startsWith(box) ? sentence[0].toUpperCase() + sentence.slice(1) : sentence;
 }
 
-/** All nodes that are offline are one problem, whatever else is reported about them. */
+/**
+ * All nodes that are offline are one problem, whatever else is reported about them. If some may be
+ * on, the sentence names only those, and `notices` names the node that they were reached through.
+ */
 function offlineNodes({ nodes, current }) {
   const missed = nodes.filter((node) => isMissed(node) && !node.inOtherGroup);
   if (!missed.length) return null;
-  const n = missed.length;
-  const isCutOff = current.notices.some(({ mayBeOn }) => mayBeOn);
+  const cutOff = current.notices.find(({ mayBeOn }) => mayBeOn);
+  const { n, names } = noticeValues(cutOff ?? { names: missed.map(nodeName) });
   const lastContact = (node) => {
     const when = dateTime(Date.now() - node.lastSeenSecsAgo * 1000);
     return t("offline.since", { name: nodeName(node), when });
   };
   const longAbsences = current.troubles.filter(({ detail }) => detail.awayDays);
-  const reported = current.notices.filter((each) => OFFLINE_NOTICES.includes(noticeName(each)));
-  const names = missed.map(nodeName).join(", ");
+  const reported = cutOff ? [cutOff] : current.notices.filter(({ kind }) => kind === "offline");
   return {
-    key: "offline",
-    sentence: t(isCutOff ? "problem.cut_off" : "problem.offline", { n, names }),
+    key: "missed",
+    sentence: t(cutOff ? "problem.cut_off" : "problem.offline", { n, names }),
     link: {
-      text: t(isCutOff ? "relay.reconnect" : "offline.gone", { n }),
+      text: t(cutOff ? "relay.reconnect" : "offline.gone", { n }),
       href: to("nodes", "gone"),
     },
     details: [
       ...reported.map(noticeText),
       ...missed.filter((node) => node.lastSeenSecsAgo !== null).map(lastContact),
       ...longAbsences.map(({ detail }) => t("offline.long", detail)),
-      !isCutOff && t("offline.hint", { n }),
+      !cutOff && t("offline.hint", { n }),
     ],
   };
 }
@@ -105,7 +107,7 @@ function troubles(facts) {
 function troubleSentence(trouble, facts) {
   const { topic, detail } = trouble;
   if (!hasText(`problem.${topic}`)) return alertText(trouble, "text", detail);
-  const sentence = plain(`problem.${topic}`, detail, facts);
+  const sentence = plain(`problem.${topic}`, detail, facts, trouble.node);
   const destinations = trouble.node === user.nodeId ? (facts.backups?.destinations ?? []) : [];
   const backup =
     destinations.length > 1 && destinations.find(({ destination }) => destination === detail.path);
@@ -129,14 +131,14 @@ const noticeText = (notice) => t(`notice.${noticeName(notice)}`, noticeValues(no
 function notices(facts) {
   const all = facts.current.notices;
   const hasOffline = all.some(({ kind }) => kind === "offline");
+  const missedNotice = all.some(({ mayBeOn }) => mayBeOn) ? "cut_off" : "offline";
   // A layout change that an offline node holds up is part of that problem.
-  const isRepeat = (name) =>
-    OFFLINE_NOTICES.includes(name) || (name === "rebalancing" && hasOffline);
+  const isRepeat = (name) => name === missedNotice || (name === "rebalancing" && hasOffline);
   return all
     .filter((notice) => !isRepeat(noticeName(notice)))
     .map((notice) => {
       const name = noticeName(notice);
-      const needsOwner = [...STALLED_NOTICES, "blocked", "no_layout", "stalled"].includes(name);
+      const needsOwner = OWNER_NOTICES.includes(name);
       const hasPlainText = hasText(`problem.${name}`);
       return {
         key: name,
@@ -181,6 +183,7 @@ function warnings(facts) {
         [`problem.${warning.risk}`, "problem.file_system"].find(hasText),
         warning,
         facts,
+        warning.node,
       ),
       details: [fileSystemText(warning), html`<${FileSystemLink} risk=${warning.risk} />`],
       // Nothing on such a file system outlasts the machine or its container.
