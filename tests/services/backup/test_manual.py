@@ -70,7 +70,7 @@ def test_a_backup_made_under_load_restores_on_an_empty_machine(machine):
                 *examples("backup.md", "Scheduled backups")
             )
             assert "intact" in machine.follow(*examples("backup.md", "Verify"))
-    _packaged, in_place, elsewhere = examples("guide/restore-box.md", "In a shell")
+    _packaged, in_place, elsewhere = examples("backup.md", "Restore a whole node")
     machine.wipe()
     assert "intact" in machine.follow(*examples("backup.md", "Verify"))
     for lines in (in_place, elsewhere):
