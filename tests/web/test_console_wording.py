@@ -20,7 +20,7 @@ from garage_lite.web.server_messages import (
     translate_message,
     translations,
 )
-from tests.web.test_coded_messages import coded_calls, placeholders
+from tests.web.coded_calls import coded_calls, placeholders
 
 OPERATOR_WORD = re.compile(r"\b(nodes?|buckets?|machines?|nœuds?)\b", re.IGNORECASE)
 NO_PROSE = re.compile(r"`.*?`|\{\w+\}")
