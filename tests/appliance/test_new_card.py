@@ -221,7 +221,7 @@ def test_a_new_card_gets_everything_back_from_the_old_disk(stack, webhook, tmp_p
 
     box.flash()
     page = box.continue_node()
-    assert "Your node is back" in page and "authenticator" in page and "notice warn" not in page
+    assert "Your box is back" in page and "authenticator" in page and "notice warn" not in page
     assert (box.config.read_text(), box.cli("node", "id", "-q")) == (config, node)
     check_files(box, key)
     assert served_certificate(https) == certificate
@@ -283,7 +283,7 @@ def test_settings_that_need_the_old_machine_do_not_keep_the_node_from_starting(s
 
     box.flash()
     stack.enter_context(socket.create_server(("127.0.0.1", port)))
-    assert "does not work on this machine" in box.continue_node()
+    assert "does not work on this box" in box.continue_node()
     assert "first" in box.cli("bucket", "list") and "http://box.test" in box.config.read_text()
     assert (box.config.parent / "garage.toml.from-old-card").read_text() == config
 

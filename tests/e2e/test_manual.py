@@ -16,6 +16,7 @@ from playwright.sync_api import expect
 from tests.e2e import files_page
 from tests.e2e.backup_pages import (
     SLOW,
+    from_menu,
     press,
     read_and_confirm_the_sheet,
     running_box,
@@ -28,6 +29,7 @@ from tests.e2e.browser import (
     SCREENS,
     check_accessible,
     check_fits,
+    more_options,
     opened,
     picture,
 )
@@ -83,6 +85,8 @@ def set_up(page, box):
     see(page, "Where should your data be stored?")
     page.get_by_role("radio", name="Samsung T7").check()
     press(page, "Next")
+    see(page, "Start using your storage")
+    more_options(page)
     follow(page, "Encrypt your files, or set up an application")
     see(page, "What will you store first?")
     page.get_by_role("radio", name=re.compile("^Files")).check()
@@ -123,12 +127,15 @@ def make_a_key(page):
     go_to(page, "Devices")
     follow(page, "Connect a device")
     dialog = page.get_by_role("dialog")
+    dialog.get_by_role("radio", name="Android phone").check()
     type_into(dialog, "Name", "My phone")
-    expect(dialog.get_by_label("Make its folder in")).to_have_value("family/")
-    shoot(page, "key")
-    press(dialog, "Create")
+    expect(dialog).to_contain_text("a folder of this name in “family”")
+    press(dialog, "Next")
     see(page, "My phone")
-    expect(page.get_by_text("Endpoint", exact=True)).to_be_visible()
+    expect(page.get_by_text("family/My phone", exact=True)).to_be_visible()
+    page.set_viewport_size(VIEWPORT | {"height": 830})
+    shoot(page, "key")
+    page.set_viewport_size(VIEWPORT)
 
 
 def add_a_person(page):
@@ -151,7 +158,7 @@ def back_up(page):
     go_to(page, "Settings")
     press(page, "Set up backups")
     page.get_by_role("radio", name="WD Elements").check()
-    expect(page.get_by_label("Encrypt the backup")).to_be_checked()
+    expect(page.locator("label", has_text="Encrypt the backup").locator("input")).to_be_checked()
     shoot(page, "backup")
     schedule(page)
     read_and_confirm_the_sheet(page)
@@ -202,8 +209,7 @@ def preview_going_back(page, then):
 
 def restore_from_the_backup(page):
     go_to(page, "Settings")
-    page.get_by_role("button", name="Restore and more").click()
-    follow(page, "Restore files")
+    from_menu(page, "Restore files")
     follow(page.get_by_role("main"), "family")
     expect(page.get_by_role("button", name=f"Restore {LOST}")).to_be_visible()
     expect(page.get_by_text("Disk WD Elements")).to_be_visible()
@@ -229,7 +235,8 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         back_up(page)
         open_the_invitation(page)
         go_to(page, "Overview")
-        expect(page.get_by_text("Last successful backup:")).to_be_visible()
+        expect(page.locator(".protection")).to_contain_text("Disk WD Elements")
+        expect(page.get_by_role("main")).to_contain_text("My phone")
         shoot(page, "overview")
         look_at_the_files(page)
         then = page.evaluate("new Date().toLocaleString('sv')").replace(" ", "T")
