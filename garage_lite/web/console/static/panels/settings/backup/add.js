@@ -87,11 +87,15 @@ function DiskChoices({ volumes, disks, choice }) {
     return html`<${Place} key=${each.id} id=${each.id} title=${diskTitle(each)} text=${volumeFacts(each)} ...${choice}
       tag=${obstacle ? tag("warn", obstacle) : tag("good", "backup.kept")} disabled=${Boolean(obstacle)} />`;
   };
+  const diskTags = ({ state, health }) => [
+    state === "full" ? tag("bad", "disk.erases") : tag("warn", "backup.empty"),
+    health === "failing" && [" ", tag("bad", "disk.failing")],
+  ];
   const disk = (
     each,
   ) => html`<${Place} key=${each.id} id=${each.id} title=${diskTitle(each)} ...${choice}
     text=${[bytes(each.size), sanitizeName(each.holds)].filter(Boolean).join(" · ")}
-    tag=${each.state === "full" ? tag("bad", "disk.erases") : tag("warn", "backup.empty")} />`;
+    tag=${diskTags(each)} />`;
   return [...volumes.map(volume), ...disks.map(disk)];
 }
 
