@@ -49,6 +49,17 @@ DOCUMENTS = {
     "Recipes.txt": 5_300,
     "School project.pptx": 2_150_000,
 }
+PDF = b"""%PDF-1.1
+1 0 obj <</Type/Catalog/Pages 2 0 R>> endobj
+2 0 obj <</Type/Pages/Kids[3 0 R]/Count 1>> endobj
+3 0 obj <</Type/Page/Parent 2 0 R/MediaBox[0 0 300 200]/Contents 4 0 R
+/Resources<</Font<</F<</Type/Font/Subtype/Type1/BaseFont/Helvetica>>>>>>>> endobj
+4 0 obj <</Length 39>> stream
+BT /F 24 Tf 50 99 Td (Tax return) Tj ET
+endstream endobj
+trailer <</Root 1 0 R>>
+%%EOF
+"""
 ALBUM = "Photos/Brittany 2026/"
 PHOTOS = ["Beach.jpg", *(f"{ALBUM}IMG_{4100 + number}.jpg" for number in range(18))]
 

@@ -7,6 +7,7 @@ import pytest
 
 from tests.e2e.backup_pages import running_box, usb_disk
 from tests.e2e.browser import NAME, PASSWORD
+from tests.e2e.family import PDF
 from tests.e2e.webdriver import driving
 from tests.privileged.host import SimDisk
 from tests.support.waiting import until
@@ -14,17 +15,6 @@ from tests.support.waiting import until
 DIALOG = "//dialog[@open]"
 MAIN_BUTTON = "//*[contains(@class, 'primary')][not(@disabled)]"
 ENTER, DELETE = "\ue007", "\ue017"
-PDF = b"""%PDF-1.1
-1 0 obj <</Type/Catalog/Pages 2 0 R>> endobj
-2 0 obj <</Type/Pages/Kids[3 0 R]/Count 1>> endobj
-3 0 obj <</Type/Page/Parent 2 0 R/MediaBox[0 0 300 200]/Contents 4 0 R
-/Resources<</Font<</F<</Type/Font/Subtype/Type1/BaseFont/Helvetica>>>>>>>> endobj
-4 0 obj <</Length 39>> stream
-BT /F 24 Tf 50 99 Td (Tax return) Tj ET
-endstream endobj
-trailer <</Root 1 0 R>>
-%%EOF
-"""
 
 
 def confirm(user, **fields):

@@ -8,25 +8,21 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import NAME, check_accessible, check_fits, confirm, opened, picture
-from tests.e2e.client import Client
+from tests.e2e.albums import DESKTOP, HEIC, PHONE, Album, holds, wait
+from tests.e2e.browser import check_accessible, check_fits, confirm, opened, picture
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.files_page import choose
 from tests.e2e.photos import Traffic, noisy, video, with_exif
 from tests.support import process
 from tests.support.thumbnail_service import SOCKET_VARIABLE, run_libvips, stand_in
 from tests.support.thumbnail_service import photo as made_photo
-from tests.support.waiting import until
 
-DESKTOP = {"viewport": {"width": 1280, "height": 800}}
-PHONE = {"viewport": {"width": 390, "height": 844}, "is_mobile": True, "has_touch": True}
 SIDEWAYS = {"width": 844, "height": 390}
 IMAGES = ("thumbnail?", "thumbnail=", "content=")
 """Parts of the URLs of thumbnails and originals."""
 TILES = ":is(.tiles, .wall, .folder-tiles) > li"
 """The tiles of a link's page, and those of the console."""
 SHOWN = '.pswp__item[aria-hidden="false"]'
-HEIC = b"\0\0\0\x0cftypheic".ljust(40_000, b"\0")
 CORNERS = """(image) => {
   const context = new OffscreenCanvas(100, 100).getContext("2d");
   context.setTransform(new DOMMatrix().translate(50, 50)
@@ -42,59 +38,9 @@ SCREEN_IS_DRAWN = f"""() => [...document.querySelectorAll("{TILES}")]
   .every((tile) => tile.querySelector(".drawn")) && document.querySelector(".drawn")"""
 
 
-class Album:
-    """A bucket of its own, and the ways to fill and open it."""
-
-    def __init__(self, node, name):
-        self.node, self.client = node, Client(node)
-        self.at = self.client.bucket(name)
-        self.id = self.at.rpartition("/")[2]
-
-    def put(self, files):
-        """Store files without thumbnails, as an S3 client does."""
-        for key, content in files.items():
-            assert self.client.call("PUT", f"{self.at}/content", content, key=key).status == 200
-
-    def thumbnails(self, prefix=""):
-        listed = self.client.ask("GET", self.at, prefix=prefix)["objects"]
-        return {each["key"]: each["thumbnail"] for each in listed if each["thumbnail"]}
-
-    def upload(self, page, files, directory):
-        for name, content in files.items():
-            (directory / name).write_bytes(content)
-        page.get_by_test_id("files").set_input_files([directory / name for name in files])
-
-    def open(self, page, view="grid"):
-        cookie = {"name": "gl_s", "value": self.node.log_in(), "url": self.node.url}
-        page.context.add_cookies([cookie])
-        for name in ("files view", "photos view"):
-            page.add_init_script(f"if (origin !== 'null') localStorage['{name}'] = '{view}'")
-        page.goto(f"{self.node.url}/#/buckets/{self.id}/files")
-
-    def link(self, key="", kind="folder", **options):
-        body = {"seconds": 3600, "kind": kind, **options}
-        link = self.client.ask("POST", f"{self.at}/links", body, key=key)
-        return link | {"url": f"http://{NAME}:{self.node.s3_port}{urlsplit(link['url']).path}"}
-
-    def show(self, page, place):
-        if place == "console":
-            self.open(page)
-        else:
-            page.goto(self.link()["url"])
-
-
 @pytest.fixture
 def album(node, request):
     return Album(node, re.sub("[^a-z0-9]", "", request.node.name.lower())[-50:])
-
-
-def wait(page, condition):
-    until(condition, sleep=lambda seconds: page.wait_for_timeout(1000 * seconds))
-
-
-def holds(page, script):
-    """Wait for a condition. Playwright's own function needs `eval`, which the pages forbid."""
-    wait(page, lambda: page.evaluate(f"Boolean(({script})())"))
 
 
 def tile(page, name):
@@ -564,15 +510,10 @@ def test_a_replaced_photo_shows_its_new_content(browser, page, album, tmp_path, 
             assert shown(other, "1.jpg").evaluate(CORNERS) == corners
 
 
-def test_a_link_to_one_photo_and_its_revocation(browser, album):
+def test_the_viewer_explains_a_revoked_link(browser, album):
     with opened(browser, **DESKTOP) as (page, seen):
         seen.tolerated.append("404 (Not Found)")
         album.put(dict.fromkeys(["1.jpg", "2.jpg", "3.jpg"], noisy(page, 800, 600)))
-        page.goto(album.link("1.jpg", "file")["url"])
-        has_size(page, shown(page, "1.jpg"), 1067, 800)
-        page.get_by_role("button", name="Close").click()
-        expect(page.get_by_role("link", name="Download")).to_be_visible()
-        picture(page, "link-one-photo")
         link = album.link()
         page.goto(link["url"])
         album.client.ask("DELETE", f"/api/links/{link['id']}")
@@ -624,6 +565,13 @@ def box(tmp_path, monkeypatch):
             album = Album(node, "phone")
             album.service = service
             yield album
+
+
+def test_a_link_to_one_heic_photo_shows_it_as_a_jpeg(browser, box):
+    box.put({"1.HEIC": made_photo(800, 600, ".heic")})
+    with opened(browser, **PHONE) as (page, _):
+        page.goto(box.link("1.HEIC", "file")["url"])
+        expect(page.get_by_role("link", name="1.HEIC").locator("img")).to_be_visible(timeout=60_000)
 
 
 @pytest.mark.parametrize(("place", "device"), [("console", DESKTOP), ("link", PHONE)])

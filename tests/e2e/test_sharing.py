@@ -83,7 +83,7 @@ def test_a_link_is_created_listed_and_revoked(page, node, client, size):
     )
     url = dialog.locator("code").inner_text()
     expect(dialog.get_by_role("img", name="QR code")).to_be_visible()
-    expect(dialog.locator(".notice")).to_contain_text("garage.local")
+    expect(dialog.locator(".notice")).to_contain_text("can’t open this link")
     expect(dialog.get_by_role("button", name="Done")).to_be_in_viewport(ratio=1)
     picture(page, f"share-{size[0]}")
     assert fetch(node, url)[:2] == (200, b"for you")

@@ -13,7 +13,6 @@ from tests.web.s3.auth.policies import deny
 from tests.web.s3.auth.sample_requests import CONTENT
 from tests.web.s3.link_world import LinkWorld
 
-BROWSER = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}
 JPEG = jpeg()
 
 
@@ -123,23 +122,10 @@ async def test_a_photo_s_address_lasts_and_opens_nothing_else(w, monkeypatch):
     assert [(await w.visit(link, url)).status for url in (source, thumbnail)] == [404, 404]
 
 
-async def test_only_a_browser_gets_a_page_for_one_photo(w):
-    await w.fill("a.jpg", "a.svg")
-    link = await w.link("file", "a.jpg")
-    for headers in ({}, {"Accept": "text/html, image/jpeg, */*"}, BROWSER | {"Range": "bytes=0-"}):
-        answer = await w.visit(link, headers=headers)
-        assert (answer.body, answer.headers["cache-control"]) == (CONTENT, "no-store")
-        assert answer.headers["content-disposition"].startswith("attachment")
-    page = await w.visit(link, headers=BROWSER)
-    for url in (*urls(page, "data-source"), *urls(page, "data-download")):
-        assert (await w.visit(link, url, headers=BROWSER)).body == CONTENT
-    assert names(page) == ["a.jpg"]
-    assert (await w.visit(await w.link("file", "a.svg"), headers=BROWSER)).body == CONTENT
-
-
 def test_a_page_of_photos_leaves_its_opener_over_https():
     plain, secure = (
-        dict(pages.Pages("").album("", "", "n", is_secure=each).headers) for each in (False, True)
+        dict(pages.Pages("").album(pages.Heading("", ""), "", "n", is_secure=each).headers)
+        for each in (False, True)
     )
     assert "sandbox" in plain["Content-Security-Policy"]
     assert "sandbox" not in secure["Content-Security-Policy"]

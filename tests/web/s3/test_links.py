@@ -30,7 +30,7 @@ async def w(tmp_path):
 
 
 def listed(answer):
-    return list(map(html.unescape, re.findall("<li><a [^>]*>([^<]*)</a>", answer.body.decode())))
+    return list(map(html.unescape, re.findall("<li><a .*<bdi>([^<]*)", answer.body.decode())))
 
 
 async def test_a_folder_shows_only_what_it_may_deliver(w, monkeypatch):
@@ -46,7 +46,7 @@ async def test_a_folder_shows_only_what_it_may_deliver(w, monkeypatch):
     link = await w.link("folder")
     first = await w.visit(link)
     following = html.unescape(re.search('rel="next" href="([^"]*)', first.body.decode())[1])
-    assert (listed(first), listed(await w.visit(link, following))) == (["b/", "<a>&"], ["z"])
+    assert (listed(first), listed(await w.visit(link, following))) == (["b", "<a>&"], ["z"])
     assert listed(await w.visit(link, "?folder=b")) == ["1", "2"]
     assert (await w.visit(link, "?file=b/1")).body == CONTENT
     for path in ("../inner", "/inner", "hidden/x", "hidden-tag", "none", "x" * 2000):

@@ -45,7 +45,7 @@ from garage_lite.web.console.objects.request import (
     requested_key,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.http.redaction import SHARE_PATH
+from garage_lite.web.s3.links.addresses import link_path
 
 _PASSWORD_LENGTH_MAX: Final = 200
 _LIMIT_BYTES_MAX: Final = 10**15
@@ -177,7 +177,7 @@ def _links(ctx: RequestContext) -> ShareLinks:
 def _link_json(ctx: RequestContext, link: ShareLink, endpoints: list[Endpoint]) -> dict[str, Any]:
     shown: dict[str, Any] = {
         "id": link.id,
-        **link_addresses(endpoints, lambda s3: f"{s3}{SHARE_PATH}{link.token}"),
+        **link_addresses(endpoints, lambda s3: s3 + link_path(link)),
         "bucket": bucket_name(ctx.node.admin, link.bucket),
         "file": link.key,
         "until": link.expires_ms,

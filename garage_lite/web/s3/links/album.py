@@ -14,8 +14,9 @@ from garage_lite.core.model.objects import Thumbnail
 from garage_lite.core.model.thumbnail_images import is_convertible
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, translate
+from garage_lite.web.s3.links.icons import type_icon
 from garage_lite.web.s3.links.media import SMALL_BYTES, shown_type
-from garage_lite.web.s3.links.pages import name_html
+from garage_lite.web.s3.links.pages import Heading, name_html
 from garage_lite.web.s3.links.visit import Visit
 
 PAGE_PICTURES: Final = 45
@@ -43,6 +44,16 @@ class Entry(NamedTuple):
     def shown_type(self) -> str | None:
         return shown_type(self.name, self.size)
 
+    @property
+    def opens_by_itself(self) -> bool:
+        """Whether every browser displays the file without a page around it."""
+        return self.shown_type is not None and not self.shown_type.startswith(_NEEDS_VIEWER)
+
+    @property
+    def label(self) -> str:
+        """The name as HTML."""
+        return name_html(self.name.removesuffix("/") or "/")
+
 
 def _pictures(visit: Visit, path: str, entry: Entry) -> dict[str, str]:
     """Return the URLs of a tile's `thumbnail`, and of the one that the node can make of it."""
@@ -51,9 +62,18 @@ def _pictures(visit: Visit, path: str, entry: Entry) -> dict[str, str]:
         urls["converted"] = visit.lasting_url(thumbnail=path, content=content)
     if kind and entry.thumbnail:
         urls["thumbnail"] = visit.lasting_url(thumbnail=path, id=entry.thumbnail.data.hex())
-    elif kind and entry.size <= SMALL_BYTES and not kind.startswith(_NEEDS_VIEWER):
+    elif entry.opens_by_itself and entry.size <= SMALL_BYTES:
         urls["thumbnail"] = visit.lasting_url(file=path, content=content)
     return urls
+
+
+def media_urls(visit: Visit, path: str, entry: Entry) -> dict[str, str]:
+    """Return the URLs of `_pictures`, and the `source` from which a photo or video is displayed."""
+    urls, content = _pictures(visit, path, entry), entry.content.hex()
+    needs_jpeg = "converted" in urls and (entry.shown_type or "").startswith("image/hei")
+    if needs_jpeg:
+        return urls | {"source": visit.lasting_url(file=path, content=content, screen="")}
+    return urls | {"source": visit.lasting_url(file=path, content=content)}
 
 
 def first_page(visit: Visit, entries: Sequence[Entry]) -> Sequence[Entry]:
@@ -62,40 +82,35 @@ def first_page(visit: Visit, entries: Sequence[Entry]) -> Sequence[Entry]:
     return entries[: pictures[PAGE_PICTURES]] if len(pictures) > PAGE_PICTURES else entries
 
 
-def tiles(visit: Visit, folder: str, entries: Sequence[Entry], style: str = "tiles") -> str:
+def tiles(visit: Visit, folder: str, entries: Sequence[Entry]) -> str:
     """Return the HTML of a grid. `folder` is the path of the entries within the link."""
     texts = {name: translate(visit.pages.language, f"viewer.{name}") for name in _TEXTS.split()}
     items = (_tile(visit, folder + e.name, e) for e in entries)
     described = escape(json.dumps(texts, ensure_ascii=False))
-    return f'<ul class="{style}" data-texts="{described}">\n{"".join(items)}</ul>'
+    return f'<ul class="tiles" data-texts="{described}">\n{"".join(items)}</ul>'
 
 
-def page(visit: Visit, title: str, content: str) -> HttpResponse:
+def page(visit: Visit, heading: Heading, content: str) -> HttpResponse:
     """Return a page whose HTML `content` has a grid."""
-    nonce, client = visit.context.entropy.token(16).hex(), visit.files.rights.principal.client
-    is_secure = client is not None and client.secure
-    return visit.pages.album(name_html(title), content, nonce, is_secure=is_secure)
+    nonce = visit.context.entropy.token(16).hex()
+    return visit.pages.album(heading, content, nonce, is_secure=visit.is_secure)
 
 
 def _tile(visit: Visit, path: str, entry: Entry) -> str:
     href = visit.url(folder=path) if entry.is_folder else visit.url(file=path)
-    kind, data, image = "folder" if entry.is_folder else "file", {}, ""
+    data, frame = {}, type_icon(entry.name)
     if media := entry.shown_type:
-        kind, content = media.partition("/")[0], entry.content.hex()
-        source = visit.lasting_url(file=path, content=content)
-        data = _pictures(visit, path, entry) | {"source": source, "download": href}
+        data = media_urls(visit, path, entry) | {"download": href}
         data["details"] = size_text(visit.pages.language, entry.size)
-        if "converted" in data and media.startswith("image/hei"):
-            data["source"] = visit.lasting_url(file=path, content=content, screen="")
         if kept := entry.thumbnail:
             data |= {"width": str(kept.width), "height": str(kept.height)}
-        if picture := data.get("thumbnail") or data.get("converted"):
-            image = f'<noscript><img src="{picture}" alt=""></noscript>'
-        if not media.startswith(_NEEDS_VIEWER):
-            href = source
+        picture = data.get("thumbnail") or data.get("converted")
+        image = f'<noscript><img src="{picture}" alt=""></noscript>' if picture else ""
+        frame = f'<span class="thumbnail" data-kind="{media.partition("/")[0]}">{image}</span>'
+        if entry.opens_by_itself:
+            href = data["source"]
     attributes = "".join(f' data-{name}="{value}"' for name, value in data.items())
     return (
-        f'<li><a class="file" href="{href}"{attributes}>'
-        f'<span class="thumbnail" data-kind="{kind}">{image}</span>'
-        f"<span>{name_html(entry.name.removesuffix('/') or '/')}</span></a></li>\n"
+        f'<li><a class="file" href="{href}"{attributes}>{frame}'
+        f"<span>{entry.label}</span></a></li>\n"
     )

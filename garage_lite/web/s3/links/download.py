@@ -1,66 +1,21 @@
 """Sends one file of a share link, or its thumbnail.
 
 A file is an attachment, so that an uploaded page never runs. Only a photo or video that is asked
-for by its exact content is displayed, with a fixed type, and browsers may keep it.
+for by its exact content is displayed, with a fixed type, and browsers may keep it. A PDF is
+displayed only at an address of its own (addresses.py).
 """
 
 from __future__ import annotations
 
-from garage_lite.core.errors import AccessDenied, NoSuchKey, NotFound, PreconditionFailed
-from garage_lite.core.model.objects import thumbnail_of
+from garage_lite.core.errors import AccessDenied, NotFound, PreconditionFailed
 from garage_lite.core.store.files.reading import File
 from garage_lite.web.http.response import HttpResponse
-from garage_lite.web.i18n import size_text
-from garage_lite.web.s3.links import album
 from garage_lite.web.s3.links.media import shown_type
-from garage_lite.web.s3.links.pages import DATA_HEADERS, name_html
+from garage_lite.web.s3.links.pages import DATA_HEADERS, PDF_HEADERS
 from garage_lite.web.s3.links.visit import Refusal, Visit, base_name
 from garage_lite.web.s3.protocol.delivery import attachment, delivery_of, file_headers
 from garage_lite.web.s3.protocol.responses import attach_stream
 from garage_lite.web.s3.protocol.thumbnails import thumbnail_response
-
-
-async def serve(visit: Visit) -> HttpResponse:
-    """Serve a link to one file. After a password, a page replaces the form and offers the file."""
-    link, pages, key = visit.link, visit.pages, visit.link.key.encode()
-    query = visit.request.query
-    if "thumbnail" in query:
-        return await send_thumbnail(visit, key)
-    try:
-        file = await visit.files.stat(key)
-    except NoSuchKey as error:
-        raise Refusal(404, "links.file_gone") from error
-    except AccessDenied as error:
-        raise Refusal(403, "links.denied") from error
-    if "file" not in query and _is_for_a_person(visit) and (page := _media_page(visit, file)):
-        return page
-    if link.password_hash and "file" not in query:
-        content = (
-            f"<p>{size_text(pages.language, file.version.size)}</p>"
-            f'<a class="button" href="{visit.url(file="")}">{pages.t("download")}</a>'
-        )
-        return pages.page(name_html(base_name(link.key)), content)
-    return await send_file(visit, file)
-
-
-def _is_for_a_person(visit: Visit) -> bool:
-    """Whether a browser is opening the link. Some libraries accept HTML too, but not XHTML."""
-    header = visit.request.header
-    return "application/xhtml+xml" in (header("accept") or "") and header("range") is None
-
-
-def _media_page(visit: Visit, file: File) -> HttpResponse | None:
-    """Return the page that shows a photo or video, or None for another file."""
-    name, version = base_name(visit.link.key), file.version
-    entry = album.Entry(name, version.size, version.id, thumbnail_of(version.attributes))
-    if entry.shown_type is None or version.meta.needs_customer_key:
-        return None
-    content = (
-        f'<a class="button" href="{visit.url(file="")}">{visit.pages.t("download")}</a>'
-        f"{album.tiles(visit, '', [entry], 'tiles single')}"
-        f"{visit.pages.until(visit.link.expires_ms)}"
-    )
-    return album.page(visit, name, content)
 
 
 def _shown_headers(visit: Visit) -> dict[str, str]:
@@ -107,10 +62,23 @@ async def send_file(visit: Visit, file: File) -> HttpResponse:
                 await attach_stream(reply, *made)
                 return reply
             shown = dict(DATA_HEADERS)  # The JPEG may be possible later.
-        disposition = attachment(name).replace("attachment", "inline", 1)
-        headers = [*shown.items(), ("Content-Type", kind), ("Content-Disposition", disposition)]
+        headers = [*shown.items(), ("Content-Type", kind), ("Content-Disposition", _inline(name))]
     else:
         headers = attachment_headers(name, "application/octet-stream")
+    return await _send(visit, file, headers)
+
+
+async def send_pdf(visit: Visit, file: File) -> HttpResponse:
+    """Send a file, or the requested range of it, to the browser's PDF viewer."""
+    disposition = _inline(base_name(file.key.decode()))
+    return await _send(visit, file, [*PDF_HEADERS, ("Content-Disposition", disposition)])
+
+
+def _inline(name: str) -> str:
+    return attachment(name).replace("attachment", "inline", 1)
+
+
+async def _send(visit: Visit, file: File, headers: list[tuple[str, str]]) -> HttpResponse:
     delivery = delivery_of(visit.request.header, file.version)
     reply, (_, start, end, _) = delivery.response(headers + file_headers(file.version)), delivery
     if visit.request.method == "HEAD":

@@ -22,10 +22,11 @@ from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import size_text, translate
 from garage_lite.web.s3.archive.selection import Selection, fits, zipped
-from garage_lite.web.s3.links import album
+from garage_lite.web.s3.links import album, tally
 from garage_lite.web.s3.links.album import Entry
 from garage_lite.web.s3.links.download import attachment_headers, send_file, send_thumbnail
-from garage_lite.web.s3.links.pages import name_html
+from garage_lite.web.s3.links.icons import icon, type_icon
+from garage_lite.web.s3.links.pages import Heading, name_html
 from garage_lite.web.s3.links.visit import Refusal, Visit, base_name
 
 PAGE_ENTRIES: Final = 200
@@ -59,6 +60,7 @@ def _key(visit: Visit, path: str) -> bytes:
 
 
 def _title(visit: Visit, path: str) -> str:
+    """Never use the bucket's name: that of a private space has its owner's login name in it."""
     return base_name(visit.link.key + path) or translate(visit.pages.language, "links.shared_files")
 
 
@@ -99,34 +101,53 @@ async def _listing(visit: Visit, path: str) -> HttpResponse:
         found, cursor = await _entries(visit, folder, _key(visit, path + after)), "after"
     shown = album.first_page(visit, found[:PAGE_ENTRIES])
     is_grid = bool(shown) and ("grid" in query or any(entry.shown_type for entry in shown))
-    parts = ["<nav>"]
-    if path:
-        parent = path[: path.rfind("/", 0, -1) + 1]
-        parts.append(f'<a href="{visit.url(folder=parent)}">{t("links.parent")}</a>')
-    if shown:
-        parts.append(f'<a class="button" href="{visit.url(zip=path)}">{t("links.zip")}</a>')
-    parts.append("</nav>")
     ordered = sorted(shown, key=lambda entry: not entry.is_folder)
-    parts.append((album.tiles if is_grid else _list)(visit, path, ordered))
+    parts = [(album.tiles if is_grid else _list)(visit, path, ordered)]
     if len(found) > len(shown):
         url = visit.url(folder=path, **{cursor: shown[-1].name}, **{"grid": ""} if is_grid else {})
         parts.append(f'<a rel="next" href="{url}">{t("links.next")}</a>')
-    parts.append(visit.pages.until(visit.link.expires_ms))
-    title, content = _title(visit, path), "\n".join(parts)
+    heading, content = await _heading(visit, path, has_entries=bool(shown)), "\n".join(parts)
     if is_grid:
-        return album.page(visit, title, content)
-    return visit.pages.page(name_html(title), content)
+        return album.page(visit, heading, content)
+    return visit.pages.page(heading, content)
+
+
+async def _heading(visit: Visit, path: str, *, has_entries: bool) -> Heading:
+    """Only a folder's first page counts its files, because scrolling loads many of the others."""
+    pages, query = visit.pages, visit.request.query
+    facts, download, parent_link = [], "", ""
+    is_first_page = not query.get("past") and not query.get("after")
+    if has_entries and is_first_page:
+        facts = tally.describe(await tally.count(visit.files, _key(visit, path)), pages.language)
+    if has_entries:
+        label = icon("down") + pages.t("links.zip")
+        download = f'<a class="button" href="{visit.url(zip=path)}">{label}</a>'
+    if path:
+        parent = visit.url(folder=path[: path.rfind("/", 0, -1) + 1])
+        parent_link = f'<a class="back" href="{parent}">{icon("back")}{pages.t("links.parent")}</a>'
+    return Heading(
+        name_html(_title(visit, path)),
+        type_icon("/"),
+        facts=facts,
+        expires_ms=visit.link.expires_ms,
+        actions=download,
+        above=parent_link,
+    )
 
 
 def _list(visit: Visit, path: str, entries: Sequence[Entry]) -> str:
     pages, items = visit.pages, []
+    if not entries:
+        return f"<p>{pages.t('links.empty')}</p>"
     for entry in entries:
         if entry.is_folder:
-            url, detail = visit.url(folder=path + entry.name), pages.t("links.kind_folder")
+            url, size = visit.url(folder=path + entry.name), ""
         else:
-            url, detail = visit.url(file=path + entry.name), size_text(pages.language, entry.size)
-        items.append(f'<li><a href="{url}">{name_html(entry.name)}</a><small>{detail}</small></li>')
-    return "\n".join(["<ul>", *items, "</ul>"]) if items else f"<p>{pages.t('links.empty')}</p>"
+            url = visit.url(file=path + entry.name)
+            size = f"<small>{size_text(pages.language, entry.size)}</small>"
+        row = f"{type_icon(entry.name)}<bdi>{entry.label}</bdi>{size}"
+        items.append(f'<li><a href="{url}">{row}</a></li>')
+    return "\n".join(['<ul class="rows">', *items, "</ul>"])
 
 
 async def _archive(visit: Visit, path: str) -> HttpResponse:

@@ -4,9 +4,11 @@ Public objects have the same origin as these pages, and may contain hostile scri
 therefore sandboxed into an origin of its own, cannot be framed, sends no referrer, uses no cookie,
 and runs only the scripts that it names.
 
-A page of photos keeps the real origin, because browsers cache nothing for a page with an origin of
-its own. A hostile page could read it only by opening the link in a window that it controls, and
-over HTTPS, Cross-Origin-Opener-Policy takes that control away. A password is never typed there.
+A page of photos or with a preview keeps the real origin, because browsers cache nothing for a page
+with an origin of its own. A hostile page could read it only by opening the link in a window that it
+controls, and over HTTPS, Cross-Origin-Opener-Policy takes that control away. A password is never
+typed there. The page of a PDF has no sandbox at all, because its frame would inherit it, and
+Chromium starts no PDF viewer in a sandbox.
 """
 
 from __future__ import annotations
@@ -14,10 +16,11 @@ from __future__ import annotations
 import hashlib
 import re
 from base64 import b64encode
+from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from html import escape
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import preferred, time_text, translate
@@ -27,6 +30,7 @@ _STATIC: Final = Path(__file__).parent / "static"
 _STYLE: Final = (_STATIC / "page.css").read_text(encoding="utf-8")
 UPLOAD_SCRIPT: Final = (_STATIC / "upload.js").read_text(encoding="utf-8")
 _TIMES_SCRIPT: Final = (_STATIC / "times.js").read_text(encoding="utf-8")
+_PREVIEW_SCRIPT: Final = (_STATIC / "preview.js").read_text(encoding="utf-8")
 _MONTH_FIRST: Final = re.compile(r"\s*(en(-us)?|\*)?\s*([,;]|$)", re.I)
 """Matches an Accept-Language that starts with the United States, or with no region of English."""
 INVISIBLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
@@ -38,6 +42,16 @@ _COMMON: Final = (
     ("X-Robots-Tag", "noindex"),
 )
 DATA_HEADERS: Final = (*_COMMON, ("Content-Security-Policy", "default-src 'none'; sandbox"))
+PDF_HEADERS: Final = (
+    *_COMMON,
+    # WebKit sizes its viewer with an inline style.
+    (
+        "Content-Security-Policy",
+        "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'self'",
+    ),
+    ("Content-Type", "application/pdf"),
+)
+"""With this type and `nosniff`, a browser gives the bytes to its PDF viewer, whatever they are."""
 
 
 def _hash(source: str) -> str:
@@ -56,7 +70,28 @@ _ALBUM_POLICY: Final = (  # With 'self', a public object could be loaded as a sc
     " media-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none';"
     " frame-ancestors 'none'"
 )
-_ALBUM_SANDBOX: Final = "sandbox allow-scripts allow-same-origin allow-downloads"
+_PREVIEW_POLICY: Final = (
+    f"default-src 'none'; style-src {_hash(_STYLE)};"
+    f" script-src {_hash(_TIMES_SCRIPT)} {_hash(_PREVIEW_SCRIPT)}; img-src 'self' data:;"
+    " media-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+_SAME_ORIGIN_SANDBOX: Final = "sandbox allow-scripts allow-same-origin allow-downloads"
+_NO_ICON: Final = '<link rel="icon" href="data:,">'
+"""Keeps the browser from asking for /favicon.ico, which S3 would take for a bucket."""
+
+
+class Heading(NamedTuple):
+    """The top of a page. Its texts are HTML."""
+
+    title: str
+    icon: str
+    facts: Sequence[str] = ()
+    """Short texts for one line below the title, such as a size."""
+    expires_ms: int | None = None
+    actions: str = ""
+    """The page's main button."""
+    above: str = ""
+    """A link to the page above this one."""
 
 
 def name_html(name: str) -> str:
@@ -94,24 +129,50 @@ class Pages:
         note = self.t("sharing.until", when="\0").replace("\0", time)
         return f"<small>{note}</small><script>{_TIMES_SCRIPT}</script>"
 
-    def page(self, title: str, content: str, status: int = 200) -> HttpResponse:
-        """`title` and `content` are HTML."""
-        return self._response(status, _POLICY, title, f"<main><h1>{title}</h1>\n{content}</main>")
+    def page(self, heading: Heading, content: str, status: int = 200) -> HttpResponse:
+        """Return a page with an origin of its own. `content` is HTML."""
+        return self._response(status, _POLICY, heading.title, self._main(heading, content, "card"))
 
-    def album(self, title: str, content: str, nonce: str, *, is_secure: bool) -> HttpResponse:
+    def album(self, heading: Heading, content: str, nonce: str, *, is_secure: bool) -> HttpResponse:
         """Return a page with the grid and the viewer. `nonce` is random and not used again."""
         style, script = asset_url("photos/photos.css"), asset_url("photos/link-page.js")
         html = (
-            f'<link rel="icon" href="data:,"><link rel="stylesheet" nonce="{nonce}" href="{style}">'
+            f'{_NO_ICON}<link rel="stylesheet" nonce="{nonce}" href="{style}">'
             f'<script type="module" nonce="{nonce}" src="{script}"></script>\n'
-            f'<main class="album"><h1>{title}</h1>\n{content}</main>'
+            f"{self._main(heading, content, 'wide')}"
         )
         policy = _ALBUM_POLICY.format(nonce=nonce)
-        if not is_secure:
-            return self._response(200, f"{policy}; {_ALBUM_SANDBOX}", title, html)
-        # Browsers ignore this header without HTTPS, and refuse a page that also has a sandbox.
+        return self._on_real_origin(policy, heading.title, html, is_secure, may_sandbox=True)
+
+    def preview(
+        self, heading: Heading, content: str, *, is_secure: bool, has_frame: bool
+    ) -> HttpResponse:
+        """Return the page of one photo or video, or with `has_frame` of one PDF."""
+        main = self._main(heading, content, "wide single")
+        html = f"{_NO_ICON}{main}<script>{_PREVIEW_SCRIPT}</script>"
+        policy = f"{_PREVIEW_POLICY}; frame-src 'self'" if has_frame else _PREVIEW_POLICY
+        return self._on_real_origin(
+            policy, heading.title, html, is_secure, may_sandbox=not has_frame
+        )
+
+    def _main(self, heading: Heading, content: str, style: str) -> str:
+        facts = " · ".join(heading.facts)
+        until = "" if heading.expires_ms is None else self.until(heading.expires_ms)
+        return (
+            f'<main class="{style}">{heading.above}<header>{heading.icon}'
+            f'<div><h1><bdi>{heading.title}</bdi></h1><p class="facts">{facts}</p>{until}</div>'
+            f"{heading.actions}</header>\n{content}</main>"
+        )
+
+    def _on_real_origin(
+        self, policy: str, title: str, html: str, is_secure: bool, *, may_sandbox: bool
+    ) -> HttpResponse:
+        if may_sandbox and not is_secure:
+            policy = f"{policy}; {_SAME_ORIGIN_SANDBOX}"
         reply = self._response(200, policy, title, html)
-        reply.headers.append(("Cross-Origin-Opener-Policy", "same-origin"))
+        # Browsers ignore this header without HTTPS, and refuse a page that also has a sandbox.
+        if is_secure:
+            reply.headers.append(("Cross-Origin-Opener-Policy", "same-origin"))
         return reply
 
     def _response(self, status: int, policy: str, title: str, html: str) -> HttpResponse:

@@ -19,7 +19,8 @@ from garage_lite.web.http.request import WRONG_PASSWORD
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
-from garage_lite.web.s3.links.pages import DATA_HEADERS
+from garage_lite.web.s3.links.icons import badge
+from garage_lite.web.s3.links.pages import DATA_HEADERS, Heading
 from garage_lite.web.s3.links.visit import PROOF, Visit
 
 PROOF_MS: Final = 12 * 3_600_000
@@ -52,7 +53,7 @@ def form(visit: Visit, problem: str = "", status: int = 403) -> HttpResponse:
         '<input id="password" name="password" type="password" required autocomplete="off">'
         f'{alert}<button class="button">{t("links.open")}</button></form>'
     )
-    return visit.pages.page(t("links.needs_password"), content, status)
+    return visit.pages.page(Heading(t("links.needs_password"), badge("lock")), content, status)
 
 
 async def check(visit: Visit) -> HttpResponse:

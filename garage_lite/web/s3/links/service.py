@@ -11,12 +11,13 @@ from garage_lite.core.errors import AccountQuotaExceeded, DiskFull, QuotaExceede
 from garage_lite.core.model.access.settings import Block, blocks
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.service import Files
-from garage_lite.core.store.share_links import LinkKind, find_link
+from garage_lite.core.store.share_links import LinkKind, ShareLink, find_link
 from garage_lite.web.http.request import HttpExchange
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.i18n import translate
-from garage_lite.web.s3.links import assets, download, folder, password, upload
-from garage_lite.web.s3.links.pages import Pages, script_reply
+from garage_lite.web.s3.links import addresses, assets, folder, password, single, upload
+from garage_lite.web.s3.links.icons import badge
+from garage_lite.web.s3.links.pages import Heading, Pages, script_reply
 from garage_lite.web.s3.links.visit import Refusal, Visit
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.s3.protocol.errors import as_s3_error, error_headers
@@ -27,7 +28,7 @@ from garage_lite.web.s3.protocol.signature import ANONYMOUS
 _TOKEN: Final = re.compile(rb"[a-z2-7]*")
 """What follows a token, such as the full stop of a sentence, is ignored."""
 _HANDLERS: Final = {
-    LinkKind.FILE: download.serve,
+    LinkKind.FILE: single.serve,
     LinkKind.FOLDER: folder.serve,
     LinkKind.UPLOAD: upload.serve,
 }
@@ -54,6 +55,10 @@ async def serve_link(context: S3Context, exchange: HttpExchange) -> HttpResponse
     link = visit.link
     if blocks(visit.files.bucket, Block.POLICY):
         raise Refusal(403, "links.blocked")
+    if request.key.startswith(addresses.PDF_KEY_PREFIX):  # Its MAC stands for the password too.
+        if request.method not in ("GET", "HEAD"):
+            raise Refusal(405, "links.wrong_method")
+        return await single.serve_pdf(visit)
     if link.password_hash and request.method == "POST":
         return await password.check(visit)
     if request.method != method or (method == "PUT" and link.kind != LinkKind.UPLOAD):
@@ -72,8 +77,7 @@ async def _visit(context: S3Context, exchange: HttpExchange, request: S3Request)
     limiter, now_s = context.links.tokens_by_address, context.clock.monotonic_us() / 1e6
     if limiter.is_limited(address, now_s):
         raise Refusal(429, "links.slow_down")
-    token = _TOKEN.findall(request.key.lower())[0].decode()
-    link = find_link(context.catalog, token, context.clock.now_ms())
+    link = _link_of(context, request.key)
     if link is None:
         limiter.failed(address, now_s)
         raise Refusal(404, "links.invalid")
@@ -82,6 +86,13 @@ async def _visit(context: S3Context, exchange: HttpExchange, request: S3Request)
     exchange.requester = f"link:{name}/{quote(link.key[:200], errors='replace')}"
     files = Files(context, Principal.of_link(link, client), bucket)
     return Visit(context, exchange, request, _pages(request), link, address, files)
+
+
+def _link_of(context: S3Context, request_key: bytes) -> ShareLink | None:
+    catalog, now_ms = context.catalog, context.clock.now_ms()
+    if request_key.startswith(addresses.PDF_KEY_PREFIX):
+        return addresses.find_pdf_link(catalog, request_key, now_ms)
+    return find_link(catalog, _TOKEN.findall(request_key.lower())[0].decode(), now_ms)
 
 
 def explain(error: Exception, request: S3Request) -> HttpResponse:
@@ -97,7 +108,9 @@ def explain(error: Exception, request: S3Request) -> HttpResponse:
     else:
         advice = f"<p>{pages.t('links.ask_again')}</p>" if refusal.key == "links.invalid" else ""
         content = f"<p>{escape(text)}</p>{advice}"
-        reply = pages.page(pages.t("links.unavailable"), content, refusal.status)
+        reply = pages.page(
+            Heading(pages.t("links.unavailable"), badge("warn")), content, refusal.status
+        )
     reply.headers += error_headers(s3_error)
     reply.error_code = code
     return reply

@@ -31,7 +31,8 @@ from garage_lite.web.i18n import size_text
 from garage_lite.web.media_types import media_type
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
-from garage_lite.web.s3.links.pages import INVISIBLE, UPLOAD_SCRIPT, script_reply
+from garage_lite.web.s3.links.icons import badge, icon
+from garage_lite.web.s3.links.pages import INVISIBLE, UPLOAD_SCRIPT, Heading, script_reply
 from garage_lite.web.s3.links.visit import Refusal, Visit
 from garage_lite.web.s3.protocol.request import S3Request
 
@@ -169,16 +170,22 @@ def _headers(request: S3Request, key: bytes) -> Headers:
 
 
 def _page(visit: Visit) -> HttpResponse:
-    t, until = visit.pages.t, visit.pages.until(visit.link.expires_ms)
+    t = visit.pages.t
+    heading = Heading(
+        t("links.upload_title"),
+        badge("up"),
+        facts=[f'{t("links.room")} <strong id="room">{_room(visit)}</strong>'],
+        expires_ms=visit.link.expires_ms,
+        actions=f'<label class="button">{icon("up")}{t("links.choose")}'
+        '<input type="file" multiple></label>',
+    )
     states = "waiting sent interrupted unreadable retry summary skipped folder"
     texts = " ".join(f'data-{name}="{t(f"links.upload_{name}")}"' for name in states.split())
     content = (
         f"<p>{t('links.upload_hint')}</p>"
-        f'<p>{t("links.room")} <strong id="room">{_room(visit)}</strong></p>'
-        f'<label class="button">{t("links.choose")}<input type="file" multiple></label>'
         f'<noscript><p class="error">{t("links.needs_script")}</p></noscript>'
         '<p role="status"></p><p id="skipped" aria-live="polite"></p>'
         f'<ul class="uploads" {texts}></ul>'
-        f"{until}<script>{UPLOAD_SCRIPT}</script>"
+        f"<script>{UPLOAD_SCRIPT}</script>"
     )
-    return visit.pages.page(t("links.upload_title"), content)
+    return visit.pages.page(heading, content)

@@ -38,6 +38,12 @@ class Visit:
     files: Files
     """What the link may do."""
 
+    @property
+    def is_secure(self) -> bool:
+        """Whether the visitor's browser uses HTTPS, perhaps to a proxy."""
+        client = self.files.rights.principal.client
+        return client is not None and client.secure
+
     def url(self, **query: str) -> str:
         """Return the relative URL of another page of the link. It is safe in an HTML attribute."""
         if self.link.password_hash:

@@ -6,7 +6,6 @@ import { Tiles } from "./tiles.js";
 const VIEWER = "viewer";
 const list = document.querySelector(".tiles");
 const next = document.querySelector("a[rel=next]");
-const isSingle = list.classList.contains("single");
 const tiles = new Tiles();
 const photos = [];
 let viewer = null;
@@ -21,9 +20,7 @@ function register(item) {
   const frame = link.querySelector(".thumbnail");
   const photo = { ...link.dataset, ...frame.dataset, name: link.lastChild.textContent, link };
   const index = photos.push(photo) - 1;
-  // The viewer opens at once for a single photo, and so loads the original anyway.
-  const own = isSingle && photo.kind === "image" && { thumbnail: photo.source };
-  tiles.add(frame, { ...own, ...photo });
+  tiles.add(frame, photo);
   link.addEventListener("click", (event) => {
     if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
     event.preventDefault();
@@ -32,14 +29,14 @@ function register(item) {
 }
 
 /** The viewer has a history entry of its own, so that the Back button closes it. */
-async function view(index, hasEntry = true) {
+async function view(index) {
   if (viewer || isOpening) return;
   isOpening = true;
   const [{ openViewer }] = await Promise.all([
     import("./viewer.js"),
     loadStyle("../vendor/photoswipe-5.4.4.css"),
   ]).finally(() => (isOpening = false));
-  if (hasEntry && history.state !== VIEWER) history.pushState(VIEWER, "");
+  if (history.state !== VIEWER) history.pushState(VIEWER, "");
   const closed = ({ link }) => {
     viewer = null;
     if (history.state === VIEWER) history.back();
@@ -82,4 +79,3 @@ addEventListener("popstate", () => {
   viewer?.close();
   viewer = null;
 });
-if (isSingle) view(0, false);

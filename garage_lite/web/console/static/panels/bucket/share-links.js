@@ -11,8 +11,10 @@ import { html, useState } from "../../view.js";
 import { TypeIcon } from "./browser/file-types.js";
 
 const targetOf = (link) => (link.file ? sanitizeName(link.file) : t("links.whole_bucket"));
+/** The end of the token tells links to the same file apart. The file's name may follow it. */
+const tokenEndOf = (link) => link.url.match(/(\w{6})(\/[^/]+\.\w+)?$/)[1];
 const textOf = (link) =>
-  [targetOf(link), link.bucket, link.account ?? "", link.url.slice(-6)].join(" ");
+  [targetOf(link), link.bucket, link.account ?? "", tokenEndOf(link)].join(" ");
 
 /** The page with all of the user's links. */
 export const LinksPage = () => html`<div class="links-page">
@@ -56,7 +58,7 @@ function Row({ link, namesBucket, revoke }) {
     link.account,
     namesBucket && link.bucket,
     t("links.expires", { when: dateTime(link.until) }),
-    `…${link.url.slice(-6)} ${t(`key.reach_${link.reach}`)}`,
+    `…${tokenEndOf(link)} ${t(`key.reach_${link.reach}`)}`,
   ];
   const received = () =>
     t("links.received", { size: bytes(link.receivedBytes), limit: bytes(link.limitBytes) });

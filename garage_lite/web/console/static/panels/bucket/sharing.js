@@ -14,6 +14,7 @@ import { MissingThumbnails } from "./browser/missing-thumbnails.js";
 import { titleOf } from "./name.js";
 
 const HOURS = [1, 24, 168, 720, 8760];
+const DEFAULT_HOURS = 168;
 
 /** Return a share link, or a presigned URL while a node is too old to serve share links. */
 const linkTo = async (bucket, key, body) =>
@@ -35,27 +36,35 @@ async function presignedUrl(bucket, key, seconds) {
 export function ShareDialog({ bucket, object, close }) {
   const [link, setLink] = useState(null);
   const make = async (options) => setLink(await linkTo(bucket, object.key, options));
-  return html`
-    <${Dialog} title=${t("sharing.title", { name: sanitizeName(object.key.split("/").findLast(Boolean) ?? titleOf(bucket)) })} close=${close}>
-      ${
-        link
-          ? html`<div class="share stack">
-        <${Address} of=${link} label=${t("sharing.link")} />
-        <p>${t("sharing.until", { when: dateTime(link.until) })} ${
-          link.id &&
-          html`<a href=${to("buckets", "links")} onClick=${close}>${t("links.manage")}</a>`
-        }</p>
-        ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${object.key} />`}
-        ${link.reach === "home" && html`<${Notice} kind="warn">${t(user.administrator ? "sharing.near" : "sharing.near_member", { host: new URL(link.url).hostname })}<//>`}
-        ${
-          link.id
-            ? html`<div class="qr-frame"><${Qr} text=${link.url} /></div>`
-            : html`<${Notice}>${t("links.old_node")} ${t("sharing.key", { name: sanitizeName(link.key) })}<//>`
-        }
-        <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div></div>`
-          : html`<${Purposes} bucket=${bucket} name=${object.key} make=${make} close=${close} />`
-      }
-    <//>`;
+  const name = sanitizeName(object.key.split("/").findLast(Boolean) ?? titleOf(bucket));
+  const content = link
+    ? html`<${NewLink} link=${link} bucket=${bucket} name=${object.key} close=${close} />`
+    : html`<${Purposes} bucket=${bucket} name=${object.key} make=${make} close=${close} />`;
+  return html`<${Dialog} title=${t("sharing.title", { name })} close=${close}>${content}<//>`;
+}
+
+/** A link without an `id` is a presigned URL. */
+function NewLink({ link, bucket, name, close }) {
+  const isHomeOnly = [link, ...link.others].every(({ reach }) => reach === "home");
+  const manage = html`<a href=${to("buckets", "links")} onClick=${close}>${t("links.manage")}</a>`;
+  return html`<div class="share stack">
+    <${Address} of=${link} label=${t("sharing.link")} />
+    ${isHomeOnly && html`<${HomeOnly} close=${close} />`}
+    <p>${t("sharing.until", { when: dateTime(link.until) })} ${link.id && manage}</p>
+    ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${name} />`}
+    ${
+      link.id
+        ? html`<div class="qr-frame"><${Qr} text=${link.url} /></div>`
+        : html`<${Notice}>${t("links.old_node")} ${t("sharing.key", { name: sanitizeName(link.key) })}<//>`
+    }
+    <div class="actions"><button class="button primary" onClick=${close}>${t("done")}</button></div></div>`;
+}
+
+function HomeOnly({ close }) {
+  const remedy = user.administrator
+    ? html`<a href=${to("settings", "domain")} onClick=${close}>${t("sharing.home_only_set_up")}</a>`
+    : t("sharing.home_only_ask");
+  return html`<${Notice} kind="warn">${t("sharing.home_only")} ${remedy}<//>`;
 }
 
 function Purposes({ bucket, name, make, close }) {
@@ -65,8 +74,10 @@ function Purposes({ bucket, name, make, close }) {
   const [kind, setKind] = useState(offered[0]);
   const button = (each) => html`<button key=${each} aria-pressed=${String(each === kind)}
     onClick=${() => setKind(each)}>${t(`links.purpose_${each}`)}</button>`;
+  const choice = () => html`<div class="segments" role="group" aria-label=${t("links.purpose")}>
+    ${offered.map(button)}</div>`;
   return html`
-    ${offered.length > 1 && html`<div class="segments" role="group" aria-label=${t("links.purpose")}>${offered.map(button)}</div>`}
+    ${offered.length > 1 && choice()}
     ${
       kind === "people"
         ? html`<${FolderPeople} bucket=${bucket} folder=${name} close=${close} />`
@@ -75,14 +86,18 @@ function Purposes({ bucket, name, make, close }) {
 }
 
 function Options({ kind, make, close }) {
-  const [hours, setHours] = useState(kind === "file" ? 24 : 168);
+  const [hours, setHours] = useState(DEFAULT_HOURS);
   const submit = ({ "link-password": password, limit = 0 }) =>
     make({ kind, seconds: hours * 3600, password, limitBytes: Math.round(limit * 1e9) });
+  const limitField = html`<${Field} label=${t("links.limit")} name="limit" type="number" step="any"
+    min="0.001" max="1000000" defaultValue="5" required />`;
+  const option = (n) => html`<option key=${n} value=${n}>${t(`sharing.hours_${n}`)}</option>`;
   return html`<${Form} action=${t("sharing.make")} submit=${submit} close=${close}>
     <p>${t(`links.hint_${kind}`)}</p>
-    ${kind === "upload" && html`<${Field} label=${t("links.limit")} name="limit" type="number" step="any" min="0.001" max="1000000" defaultValue="5" required />`}
+    ${kind === "upload" && limitField}
     <${Field} label=${t("sharing.how_long")} name="hours">${(attributes) => html`
       <select ...${attributes} value=${hours} onChange=${(event) => setHours(Number(event.target.value))}>
-        ${HOURS.map((each) => html`<option key=${each} value=${each}>${t(`sharing.hours_${each}`)}</option>`)}</select>`}<//>
-    <${Field} label=${t("links.password_optional")} hint=${t("links.password_hint")} name="link-password" ...${VERBATIM} /><//>`;
+        ${HOURS.map(option)}</select>`}<//>
+    <${Field} label=${t("links.password_optional")} hint=${t("links.password_hint")}
+      name="link-password" ...${VERBATIM} /><//>`;
 }
