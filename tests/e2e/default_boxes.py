@@ -161,8 +161,20 @@ def see_closed(dialog: Locator) -> None:
 
 
 def see_health(page: Page, key: str) -> None:
+    """Wait for an answer on Overview. A test's disks may be in memory or on an overlay, which
+    rightly needs attention. That counts as "health.good" if it is the only kind of problem."""
     open_panel(page, "overview")
-    expect(page.get_by_role("heading", name=t(key))).to_be_visible(timeout=SLOW_MS)
+    answer = page.get_by_role("heading", name=t(key))
+    if key == "health.good":
+        problems = page.locator(".problem:not(.advice) > p")
+        is_temporary = re.compile("keeps files (only in memory|in a place that is usually temp)")
+        answer = answer.or_(
+            page.locator(".safety")
+            .filter(has=page.get_by_role("heading", name=t("health.troubled")))
+            .filter(has=problems.filter(has_text=is_temporary))
+            .filter(has_not=problems.filter(has_not_text=is_temporary))
+        )
+    expect(answer).to_be_visible(timeout=SLOW_MS)
 
 
 def claim(page: Page, box: Box, name: str) -> None:
