@@ -179,6 +179,8 @@ UPLOAD_LINK_FILES_MAX: Final = 10_000
 LINK_ARCHIVES_MAX: Final = 4
 LINK_ARCHIVE_BYTES: Final = MIB
 """The compressed central directory of each zip archive that a node sends through a link."""
+LINK_COUNTS_MAX: Final = 4
+"""The folders whose files a node counts for visitors at once. Each has 100 lookups in flight."""
 NOTIFICATION_TARGETS_MAX: Final = 16
 """They share one cluster setting, and each can have one open connection."""
 NOTIFICATION_RULES_MAX: Final = 100

@@ -1,5 +1,6 @@
 """Tests the page of a link to one file, its addresses, and the figures on a folder's page."""
 
+import asyncio
 import html
 import re
 from pathlib import Path
@@ -79,14 +80,18 @@ def test_the_address_of_a_photo_video_or_pdf_ends_with_a_plain_name(key, path):
 
 
 @pytest.mark.parametrize("name", ["a.jpg", "a.mp4", "a.pdf", "a.svg"])
-async def test_only_a_browser_at_the_new_address_gets_a_page(w, name):
+async def test_only_a_browser_gets_a_page_and_old_addresses_keep_their_meaning(w, name):
     link, path = await shared(w, name)
     page = await fetch(w, path)
     assert (found(page, "<h1><bdi>(.*?)<"), facts(page)) == (name, f"{len(CONTENT)} bytes")
     assert found(page, "<time [^>]*>([^<]*)") == "May 15, 2109, 07:35 UTC"
     bare, download = f"/_s/{link.token}", found(page, 'class="button" href="([^"]*)')
+    old_addresses = [bare + end for end in ("", ".", "/", "/.", "?a=/b")]
+    had_page = name in ("a.jpg", "a.mp4")  # Release 0.5.0 showed these in its viewer.
+    if had_page:
+        assert b'class="preview"' in (await fetch(w, bare)).body
     for target, headers in (
-        *((bare + end, BROWSER) for end in ("", ".", "/", "/.", "?a=/b")),
+        *((address, {"Accept": "*/*"} if had_page else BROWSER) for address in old_addresses),
         (path + download, BROWSER),
         (path, {"Accept": "*/*"}),
         (path, {"Accept": "image/avif,image/webp,image/*,*/*;q=0.8"}),
@@ -271,6 +276,22 @@ async def test_the_count_is_bounded(w, monkeypatch, limits, shown):
     for number in range(8):
         await w.call("PUT", f"/bucket/in/{number}/a", body=bytes(10))
     assert facts(await w.visit(await w.link("folder"))) == shown
+
+
+async def test_a_crowd_gets_its_pages_without_more_counts(w, monkeypatch):
+    await w.fill("in/a")
+    link, count, go_on = await w.link("folder"), tally.count, asyncio.Event()
+
+    async def held(*arguments):
+        await go_on.wait()
+        return await count(*arguments)
+
+    monkeypatch.setattr(tally, "count", held)
+    visits = [asyncio.create_task(w.visit(link)) for _ in range(5)]
+    assert facts(await asyncio.wait_for(next(asyncio.as_completed(visits)), 5)) == ""
+    go_on.set()
+    assert sum(bool(facts(page)) for page in await asyncio.gather(*visits)) == 4
+    assert facts(await w.visit(link)).startswith("1 file")
 
 
 @pytest.mark.parametrize("query", ["?past=a", "?after=a"])

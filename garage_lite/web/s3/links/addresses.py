@@ -1,6 +1,6 @@
 """The paths of a link to one file. None of them is stored.
 
-    /_s/TOKEN                    the file itself, for everyone
+    /_s/TOKEN                    the file itself; a browser gets a page for a photo or video
     /_s/TOKEN/NAME               a page for a browser, and the file itself for a program
     /_s/_pdf/ID/MAC/NAME         a PDF for the browser's viewer
 

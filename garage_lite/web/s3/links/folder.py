@@ -16,7 +16,12 @@ from contextlib import aclosing
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, NoSuchKey
-from garage_lite.core.limits import LINK_ARCHIVE_BYTES, LINK_ARCHIVES_MAX, STORED_KEY_BYTES_MAX
+from garage_lite.core.limits import (
+    LINK_ARCHIVE_BYTES,
+    LINK_ARCHIVES_MAX,
+    LINK_COUNTS_MAX,
+    STORED_KEY_BYTES_MAX,
+)
 from garage_lite.core.model.system_files import is_system_file
 from garage_lite.core.store.listing.pages import ListMarker
 from garage_lite.web.http.response import HttpResponse
@@ -118,7 +123,7 @@ async def _heading(visit: Visit, path: str, *, has_entries: bool) -> Heading:
     facts, download, parent_link = [], "", ""
     is_first_page = not query.get("past") and not query.get("after")
     if has_entries and is_first_page:
-        facts = tally.describe(await tally.count(visit.files, _key(visit, path)), pages.language)
+        facts = await _size_facts(visit, path)
     if has_entries:
         label = icon("down") + pages.t("links.zip")
         download = f'<a class="button" href="{visit.url(zip=path)}">{label}</a>'
@@ -148,6 +153,19 @@ def _list(visit: Visit, path: str, entries: Sequence[Entry]) -> str:
         row = f"{type_icon(entry.name)}<bdi>{entry.label}</bdi>{size}"
         items.append(f'<li><a href="{url}">{row}</a></li>')
     return "\n".join(['<ul class="rows">', *items, "</ul>"])
+
+
+async def _size_facts(visit: Visit, path: str) -> list[str]:
+    """Return a folder's number of files and size, or nothing while too many are being counted."""
+    state = visit.context.links
+    if state.counts >= LINK_COUNTS_MAX:
+        return []
+    state.counts += 1
+    try:
+        counted = await tally.count(visit.files, _key(visit, path))
+    finally:
+        state.counts -= 1
+    return tally.describe(counted, visit.pages.language)
 
 
 async def _archive(visit: Visit, path: str) -> HttpResponse:

@@ -14,7 +14,7 @@ from garage_lite.web.i18n import size_text
 from garage_lite.web.s3.links import addresses, album
 from garage_lite.web.s3.links.download import send_file, send_pdf, send_thumbnail
 from garage_lite.web.s3.links.icons import icon, type_icon
-from garage_lite.web.s3.links.media import file_type
+from garage_lite.web.s3.links.media import file_type, shown_type
 from garage_lite.web.s3.links.pages import Heading, name_html
 from garage_lite.web.s3.links.visit import Refusal, Visit, base_name
 
@@ -23,7 +23,7 @@ async def serve(visit: Visit) -> HttpResponse:
     if "thumbnail" in visit.request.query:
         return await send_thumbnail(visit, visit.link.key.encode())
     file = await _shared_file(visit)
-    return _page(visit, file) if _wants_page(visit) else await send_file(visit, file)
+    return _page(visit, file) if _wants_page(visit, file) else await send_file(visit, file)
 
 
 async def serve_pdf(visit: Visit) -> HttpResponse:
@@ -43,7 +43,7 @@ async def _shared_file(visit: Visit) -> File:
     return file
 
 
-def _wants_page(visit: Visit) -> bool:
+def _wants_page(visit: Visit, file: File) -> bool:
     request = visit.request
     if "file" in request.query:
         return False
@@ -52,7 +52,9 @@ def _wants_page(visit: Visit) -> bool:
     # Some libraries accept HTML too, but not XHTML. A browser that sends a range is resuming.
     is_browser = "application/xhtml+xml" in (request.header("accept") or "")
     is_opening = is_browser and request.header("range") is None
-    return is_opening and addresses.asks_for_page(request.key)
+    # Releases since 0.3.0 have shown these on a page, so their addresses need no name for that.
+    had_page = shown_type(base_name(visit.link.key), file.version.size) is not None
+    return is_opening and (had_page or addresses.asks_for_page(request.key))
 
 
 def _page(visit: Visit, file: File) -> HttpResponse:

@@ -21,3 +21,5 @@ class LinkState:
         """The bytes of running uploads that are not counted yet, by link id."""
         self.archives = 0
         """The number of zip archives that are being sent."""
+        self.counts = 0
+        """The number of folders whose files are being counted for a page."""
