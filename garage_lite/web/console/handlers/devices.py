@@ -77,13 +77,16 @@ def _device_name(ctx: RequestContext, fields: dict[str, Any]) -> str:
 
 async def _folders(ctx: RequestContext, owner: str) -> dict[str, Files]:
     """Return a person's folders by path. The private space is the first, and buckets without a bin
-    are the last."""
+    are the last. Other people's spaces, which an administrator can open too, come after those."""
     principal, found = Principal.of_user(owner, principal_of(ctx).client), {}
+    account = ctx.node.admin.catalog.account(owner) if owner else None
+    is_admin = account is None or account.is_admin
 
     def rank(bucket: Bucket) -> tuple[int, ...]:
         creator = bucket.documents.get(CREATOR)
         has_bin = bucket.versioning.value == Versioning.ENABLED
-        return creator != owner, not has_bin, bool(creator), bucket.created_ms
+        is_of_other_person = is_admin and creator not in (None, "", owner)
+        return is_of_other_person, creator != owner, not has_bin, bool(creator), bucket.created_ms
 
     async for bucket in yielding(sorted(ctx.node.s3.catalog.buckets(), key=rank), 20):
         files = Files(ctx.node.s3, principal, bucket)
