@@ -5,7 +5,7 @@ from contextlib import closing
 from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
-from tests.e2e.browser import NARROW, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import NARROW, check_accessible, check_fits, open_advanced, opened, picture
 from tests.e2e.client import Client
 
 
@@ -17,6 +17,7 @@ def test_a_key_shows_the_settings_for_each_of_its_buckets(page, node):
         allowed = {"bucketId": bucket, "accessKeyId": key["accessKeyId"]}
         client.ask("POST", "/v2/AllowBucketKey", allowed | {"permissions": {"write": True}})
     page.goto(f"{node.url}/#/keys/{key['accessKeyId']}")
+    open_advanced(page)
     expect(page.get_by_text("QR code for a phone")).to_be_visible()
     assert key["secretAccessKey"] not in page.content()
     page.get_by_text("QR code for a phone").click()
@@ -56,7 +57,7 @@ def test_a_key_shows_its_last_use(browser, page, node):
         french.context.add_cookies(page.context.cookies())
         french.route("**/v2/GetKeyLastUse?*", lambda route: route.fulfill(json=answer))
         french.goto(address)
-        expect(french.get_by_text("Un nœud n’a pas répondu.")).to_be_visible()
+        expect(french.get_by_text("Une box n’a pas répondu.")).to_be_visible()
         for width, height in ((390, 844), (844, 390)):
             french.set_viewport_size({"width": width, "height": height})
             check_fits(french)

@@ -7,7 +7,22 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import NARROW, WIDE, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import (
+    NARROW,
+    WIDE,
+    check_accessible,
+    check_fits,
+    more_options,
+    opened,
+    picture,
+)
+from tests.e2e.device_pages import (
+    check_json_is_under_advanced,
+    check_progress,
+    check_qr_code,
+    connect,
+    shown_values,
+)
 from tests.e2e.files_page import from_entry_menu, toast
 from tests.web.console.visitor import boto_for, new_member, with_space
 
@@ -20,6 +35,23 @@ def check_both_widths(page, name):
         picture(page, f"drive-{name}{suffix}")
 
 
+def log_in(monkeypatch, url, user, secret, scheme="Digest"):
+    """Return a function that sends a WebDAV request, and returns the response's text."""
+    # As in the browser, the box's name leads to this machine.
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest: resolve("127.0.0.1", *rest))
+    passwords = urllib.request.HTTPPasswordMgrWithDefaultRealm()
+    passwords.add_password(None, url, user, secret)
+    login = getattr(urllib.request, f"HTTP{scheme}AuthHandler")(passwords)
+    client = urllib.request.build_opener(urllib.request.ProxyHandler({}), login)
+
+    def send(method, address, body=None, **headers):
+        with client.open(urllib.request.Request(address, body, headers, method=method)) as answer:
+            return answer.read().decode()
+
+    return send
+
+
 @pytest.mark.parametrize("scheme", ["Basic", "Digest"])
 def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatch):
     name, dialog = scheme.lower(), page.get_by_role("dialog")
@@ -29,22 +61,26 @@ def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatc
     plain = node.asked("CreateBucket", {"globalAlias": f"{name}-plain"})["id"]
     node.asked("AllowBucketAccount", {"name": name, "bucketId": plain, "access": "write"})
     page.goto(f"{node.url}/#/keys?connect=1")
-    expect(dialog).to_contain_text(
-        "For a WebDAV app such as Joplin or Home Assistant, choose a drive."
-    )
-    dialog.get_by_label("What do you want to connect?").select_option("A drive on a computer")
+    dialog.get_by_role("radio", name="Computer").check()
     dialog.get_by_label("Whose device is it?").select_option(name)
+    expect(dialog.get_by_text("It can open all folders of this account.")).to_be_visible()
+    expect(dialog.get_by_text("keeps no old versions")).to_be_visible()
+    more_options(dialog)
     expect(dialog.get_by_label("The drive opens")).to_have_value("*/")
-    expect(dialog).to_contain_text("keeps no old versions")
     dialog.get_by_label("Name").fill("<b>Laptop")
     check_both_widths(page, "connect")
     if is_one_place := scheme == "Basic":
         dialog.get_by_label("The drive opens").select_option(f"{name}-private/")
         expect(dialog).not_to_contain_text("keeps no old versions")
-    dialog.get_by_role("button", name="Create").click()
+    dialog.get_by_role("button", name="Next").click()
+    expect(page.get_by_label("File manager")).to_be_visible()
+    warning = page.get_by_text(f"This applies to: {name}-plain")
+    expect(warning).to_have_count(int(not is_one_place))
+    page.goto(page.url.removesuffix("/computer"))
+    expect(page.get_by_role("heading", level=1)).to_have_text("<b>Laptop")
     page.get_by_role("button", name="Show").click()
     expect(page.get_by_text("•")).to_have_count(0)
-    expect(page.get_by_text(f"This applies to: {name}-plain")).to_have_count(int(not is_one_place))
+    expect(warning).to_have_count(int(not is_one_place))
     url, *for_apps, user, secret = page.locator(".facts code").all_inner_texts()
     labels = ["Address", *([] if is_one_place else ["Address for apps"]), "User name", "Password"]
     expect(page.locator(".facts dt")).to_have_text(labels)
@@ -52,27 +88,18 @@ def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatc
     expect(page.get_by_text("need this address")).to_have_count(int(not is_one_place))
     (app_url,) = for_apps or [url]
     assert app_url == f"{node.url}/dav/{name}-private/"
-    for system, start in (("GNOME", "dav"), ("KDE", "webdav")):
-        page.get_by_text(system).click()
+    check_both_widths(page, "key")
+    page.get_by_role("link", name="Computer", exact=True).click()
+    for system, start in (("gnome", "dav"), ("kde", "webdav")):
+        page.get_by_label("File manager").select_option(system)
         expect(page.get_by_text(url.replace("http", start), exact=True)).to_be_visible()
-    page.get_by_text("Explorer on Windows").click()
+    page.get_by_label("File manager").select_option(label="Explorer on Windows")
     with page.expect_download() as download:
         page.get_by_role("link", name="explorer-limits.reg").click()
     assert download.value.suggested_filename == "explorer-limits.reg"
-    check_both_widths(page, "key")
+    check_both_widths(page, "windows")
 
-    # As in the browser, the box's name leads to this machine.
-    resolve = socket.getaddrinfo
-    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest: resolve("127.0.0.1", *rest))
-    passwords = urllib.request.HTTPPasswordMgrWithDefaultRealm()
-    passwords.add_password(None, url, user, secret)
-    login = getattr(urllib.request, f"HTTP{scheme}AuthHandler")(passwords)
-    client = urllib.request.build_opener(urllib.request.ProxyHandler({}), login)
-
-    def send(method, address, **headers):
-        with client.open(urllib.request.Request(address, None, headers, method=method)) as answer:
-            return answer.read().decode()
-
+    send = log_in(monkeypatch, url, user, secret, scheme)
     assert ("/Letters/" if is_one_place else f"/{name}-plain/") in send("PROPFIND", url, Depth="1")
     space = url if is_one_place else f"{url}{name}-private/"
     send("MOVE", f"{space}Letters/", Destination=f"{space}Mail/")
@@ -80,6 +107,86 @@ def test_a_drive_logs_in_with_what_the_page_shows(page, node, scheme, monkeypatc
     assert len(member.ask("GET", f"/api/objects/{bucket}/versions", key="Mail/a")["versions"]) == 2
     send("MKCOL", f"{app_url}Joplin/")
     send("PUT", f"{app_url}Joplin/info.json")
+
+
+def open_setup(page, node, kind, owner, protocol=None):
+    """Connect a new member's drive. Return the login, and a function that reads their files."""
+    member, bucket = with_space(node, owner)
+    key = connect(page, node, kind, owner, "Study", protocol)
+    # A file from someone else is not the drive's first.
+    member.ask("PUT", f"/api/objects/{bucket}/content", b"x", key="Note.txt")
+
+    def files():
+        found = member.ask("GET", f"/api/objects/{bucket}/sorted", search=".txt")["entries"]
+        return sorted(each["key"] for each in found)
+
+    return {"User name": key["accessKeyId"], "Password": key["secretAccessKey"]}, files
+
+
+def named_programs(page):
+    """Return the programs that the page names outside the choice of the file manager."""
+    text = " ".join(page.locator("main :is(p, li, a)").all_text_contents())
+    programs = (
+        "Explorer",
+        "Finder",
+        "In Files",
+        "Dolphin",
+        "WebDAV",
+        "S3",
+        "PhotoSync",
+        "Round Sync",
+    )
+    return [each for each in programs if each in text]
+
+
+def test_a_computer_gets_the_steps_of_its_file_manager(page, node, monkeypatch):
+    login, files = open_setup(page, node, "Computer", "cora")
+    url, values = f"{node.url}/dav/", shown_values(page)
+    assert list(values) == ["Address", "User name", "Password"] and values | login == values
+    for system, program, start in (
+        ("Files on Linux (GNOME)", "In Files", "dav"),
+        ("Dolphin on Linux (KDE)", "Dolphin", "webdav"),
+        ("Finder on macOS", "Finder", "http"),
+        ("Explorer on Windows", "Explorer", "http"),
+    ):
+        page.get_by_label("File manager").select_option(label=system)
+        expect(page.locator(".app-values code")).to_have_text(
+            [url.replace("http", start), *login.values()]
+        )
+        assert named_programs(page) == [program]
+    expect(page.locator("svg.qr")).to_have_count(0)  # A computer has no camera to scan it with.
+    check_both_widths(page, "computer")
+
+    send = log_in(monkeypatch, url, *login.values())
+
+    def browse():
+        assert "/cora-private/" in send("PROPFIND", url, Depth="1")
+        send("MKCOL", f"{url}cora-private/Letters/")
+
+    check_progress(page, browse, lambda: send("PUT", f"{url}cora-private/Letters/a.txt", b"Hi"))
+    assert files() == ["Letters/a.txt", "Note.txt"]
+    check_both_widths(page, "computer-arrived")
+    check_json_is_under_advanced(page)
+
+
+def test_a_webdav_app_gets_an_address_that_it_can_write_to(page, node, monkeypatch):
+    protocol = "WebDAV, like Joplin or Home Assistant"
+    login, files = open_setup(page, node, "Another app", "wendy", protocol)
+    url = f"{node.url}/dav/wendy-private/"
+    values = {"Address": url, **login}
+    assert list(shown_values(page).items()) == list(values.items())
+    check_qr_code(page, values)
+    assert named_programs(page) == ["WebDAV"]
+    check_both_widths(page, "webdav")
+
+    send = log_in(monkeypatch, url, *login.values(), "Basic")
+    check_progress(
+        page,
+        lambda: send("MKCOL", f"{url}Joplin/"),
+        lambda: send("PUT", f"{url}Joplin/info.txt", b"1"),
+    )
+    assert files() == ["Joplin/info.txt", "Note.txt"]
+    check_json_is_under_advanced(page)
 
 
 def test_a_read_only_drive_offers_apps_nothing(page, node):
@@ -98,7 +205,10 @@ def test_the_address_for_apps_in_french(browser, node):
     with opened(browser, locale="fr-FR") as (page, _):
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
         page.goto(f"{node.url}/#/keys?connect=1")
-        expect(page.get_by_role("dialog")).to_contain_text("Pour une application WebDAV")
+        page.get_by_role("radio", name="Autre application").check()
+        page.get_by_label("L’application se connecte par").select_option(
+            label="WebDAV, comme Joplin ou Home Assistant"
+        )
         check_both_widths(page, "connect-fr")
         page.goto("about:blank")
         page.goto(f"{node.url}/#/keys/{key['accessKeyId']}")

@@ -14,6 +14,7 @@ from tests.e2e.browser import NARROW, check_accessible, check_fits, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.files_page import go_to
+from tests.e2e.overview_page import details_of, problem
 
 COUNT = 1001
 PEOPLE = 120
@@ -63,24 +64,25 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
     seen.tolerated = ["500 (Internal"]
     held: list[Route] = []
     current = node.asked("ListClusterTroubles")
-    problem = {
+    trouble = {
         "kind": "disk_failing",
         "topic": "disk_failing",
         "node": "ab",
         "since": "2026-01-01T00:00:00Z",
         "actions": [],
     }
-    current["troubles"] = [problem | {"detail": {"name": "attic", "path": "/mnt/old"}}]
+    current["troubles"] = [trouble | {"detail": {"name": "attic", "path": "/mnt/old"}}]
     page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=current))
     page.route(STATISTICS, lambda route: held.append(route))
-    page.route("**/v2/ListClusterEvents*", lambda route: None)
+    page.route("**/api/devices/activity", lambda route: None)
     page.goto(f"{node.url}/#/overview")
-    expect(page.locator(".health h3")).to_contain_text("/mnt/old")
-    expect(page.get_by_role("link", name="Backups", exact=True)).to_be_visible()
+    failing = problem(page, "A disk of attic is failing.")
+    expect(details_of(failing)).to_contain_text("/mnt/old")
+    expect(page.get_by_role("link", name="Set up a backup")).to_be_visible()
     picture(page, "overview-waiting")
 
     current["troubles"][0]["detail"]["path"] = "/mnt/new"
-    expect(page.locator(".health h3")).to_contain_text("/mnt/new")
+    expect(failing).to_contain_text("/mnt/new")
     assert len(held) == 1, "unanswered requests do not pile up"
     with page.expect_event("requestfailed", lambda request: "Statistics" in request.url):
         go_to(page, "People")
@@ -89,10 +91,12 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
     page.route(STATISTICS, lambda route: route.fulfill(status=500, json=error))
     go_to(page, "Overview")
     expect(page.get_by_role("alert")).to_contain_text(error["message"])
-    expect(page.locator(".health h3")).to_contain_text("/mnt/new")
+    expect(details_of(failing)).to_contain_text("/mnt/new")
 
     page.route(STATISTICS, lambda route: route.continue_())
-    expect(page.get_by_role("heading", name="Free space")).to_be_visible()
+    expect(page.locator(".card", has_text="How much room is left?")).to_contain_text(
+        re.compile(r"\d.*B\s+free")
+    )
     expect(page.get_by_role("alert")).to_have_count(0)
 
 
@@ -127,7 +131,7 @@ def test_every_bucket_is_listed_and_searched(page, node, last):
         client.call("PUT", f"/api/objects/{large}/content", b"x", key=name)
     page.set_viewport_size(NARROW)
     page.goto(f"{node.url}/#/overview")
-    expect(page.locator(".card", has_text="in 1,001 buckets")).to_contain_text("202 files")
+    expect(page.get_by_text(re.compile(r"Your files take 202\s"))).to_be_visible()
     page.goto("about:blank")
     sent = requests_of(page)
     page.goto(f"{node.url}/#/buckets")

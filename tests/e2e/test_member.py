@@ -5,7 +5,16 @@ import time
 from playwright.sync_api import expect
 
 from garage_lite.web.console.auth.second_factor import code_at
-from tests.e2e.browser import NARROW, PASSWORD, WIDE, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import (
+    NARROW,
+    PASSWORD,
+    WIDE,
+    check_accessible,
+    check_fits,
+    open_advanced,
+    opened,
+    picture,
+)
 from tests.e2e.client import Client
 from tests.e2e.files_page import from_header_menu, from_more_menu, go_to, menu_items, navigation
 
@@ -27,8 +36,8 @@ def press(page, name):
 def invite(page, node):
     page.goto(f"{node.url}/#/accounts")
     press(page, "Add a person")
-    page.get_by_label("Name").fill("Zoé")
-    page.get_by_label("Give them a private space").uncheck()
+    page.get_by_label("Name", exact=True).fill("Zoé")
+    page.get_by_label("A private space of their own").uncheck()
     page.get_by_label("Your password, to confirm").fill(PASSWORD)
     look(page, "create")
     press(page, "Create")
@@ -82,6 +91,7 @@ def use_files(page):
     page.get_by_label("Space", exact=True).select_option(label="family")
     press(page, "Create")
     expect(page.get_by_role("link", name="family/zoé")).to_be_visible()
+    open_advanced(page)
     expect(page.get_by_text("QR code for a phone")).to_be_visible()
     expect(page.get_by_role("main").get_by_role("link", name="my-site")).to_have_count(0)
     look(page, "key")

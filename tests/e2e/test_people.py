@@ -1,13 +1,16 @@
 """Tests sharing a folder with a person, and typed folder names, in a browser."""
 
+import re
 import unicodedata
 from urllib.parse import quote
 
+import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.browser import PASSWORD, check_accessible, check_fits, picture
+from tests.e2e.browser import PASSWORD, check_accessible, check_fits, more_options, picture
 from tests.e2e.client import Client
 from tests.e2e.files_page import from_add_menu
+from tests.web.console.visitor import with_space
 
 SCHOOL = unicodedata.normalize("NFD", "École")
 PERMANENT = "Can delete old versions permanently"
@@ -33,23 +36,28 @@ def create(node, name, *keys):
     return client, at, at.rpartition("/")[2]
 
 
+def grants(client, name):
+    found = client.call("GET", "/v2/GetAccountInfo", name=name).json["grants"]
+    return {(g["bucketName"], g["folder"], g["access"], g.get("permanentDelete")) for g in found}
+
+
+def start_adding(page, node, name):
+    """Fill in what "Add a person" requires, and return the dialog."""
+    page.goto(f"{node.url}/#/accounts")
+    press(page, "Add a person")
+    dialog = page.get_by_role("dialog")
+    dialog.get_by_label("Name", exact=True).fill(name)
+    dialog.get_by_label("Your password, to confirm").fill(PASSWORD)
+    return dialog
+
+
 def test_a_person_gets_a_space_and_folders(watched, node):
     page, seen = watched
     seen.tolerated.append("/v2/AllowBucketAccount")
     client, _, bucket = create(node, "family", f"{SCHOOL}/a", "Why?/inside/b")
     node.asked("SetBucketVersioning", {"bucketId": bucket, "enabled": True})
-    dialog = page.get_by_role("dialog")
 
-    def grants():
-        found = client.call("GET", "/v2/GetAccountInfo", name="Zoé").json["grants"]
-        return {
-            (g["bucketName"], g["folder"], g["access"], g.get("permanentDelete")) for g in found
-        }
-
-    page.goto(f"{node.url}/#/accounts")
-    press(page, "Add a person")
-    page.get_by_label("Name").fill("Zoé")
-    page.get_by_label("Your password, to confirm").fill(PASSWORD)
+    dialog = start_adding(page, node, "Zoé")
     look(page, "new")
     press(page, "Create")
     press(page, "Done")
@@ -60,7 +68,7 @@ def test_a_person_gets_a_space_and_folders(watched, node):
     press(page, "Save")
     expect(page.get_by_role("link", name="family/Why?")).to_be_visible()
     given = {("zoe-private", "", "write", False), ("family", "Why?/", "write", False)}
-    assert grants() == given
+    assert grants(client, "Zoé") == given
     look(page, "account")
 
     page.goto(f"{node.url}/#/buckets/{bucket}/files?at=Why%3F/inside/")
@@ -78,11 +86,63 @@ def test_a_person_gets_a_space_and_folders(watched, node):
     press(dialog, "Give access")
     press(dialog, "Change")
     expect(dialog.get_by_label(PERMANENT)).to_be_checked()
-    assert grants() == {*given, ("family", "Why?/inside/", "write", None)}
+    assert grants(client, "Zoé") == {*given, ("family", "Why?/inside/", "write", None)}
     look(page, "change")
     press(dialog, "Remove")
     expect(dialog.get_by_role("button", name="Remove")).to_have_count(0)
-    assert grants() == given
+    assert grants(client, "Zoé") == given
+
+
+@pytest.mark.parametrize("may_purge_own", [False, True])
+def test_a_ticked_space_is_given_without_permanent_deletion(page, node, may_purge_own):
+    name = "max" if may_purge_own else "mia"
+    client, _, bucket = create(node, f"shared-{name}")
+    node.asked("SetBucketVersioning", {"bucketId": bucket, "enabled": True})
+    dialog = start_adding(page, node, name)
+    expect(dialog.get_by_role("checkbox", checked=True)).to_have_accessible_name(
+        re.compile("A private space of their own")
+    )
+    dialog.get_by_role("checkbox", name=f"Everything in “shared-{name}”").check()
+    if may_purge_own:
+        more_options(dialog)
+        dialog.get_by_label(PERMANENT).check()
+    look(page, f"ticked-{name}")
+    press(dialog, "Create")
+    press(page, "Done")
+    assert grants(client, name) == {
+        (f"{name}-private", "", "write", None if may_purge_own else False),
+        (f"shared-{name}", "", "write", False),
+    }
+
+
+def test_no_other_persons_private_space_is_offered(page, node):
+    _, private = with_space(node, "ada")
+    create(node, "albums")
+    # The sidebar lists such a space while the administrator has it open.
+    page.goto(f"{node.url}/#/buckets/{private}/files")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("ada")
+    dialog = start_adding(page, node, "ben")
+    expect(dialog.get_by_role("checkbox", name="Everything in “albums”")).to_be_visible()
+    expect(dialog.get_by_role("checkbox", name=re.compile("ada|-private"))).to_have_count(0)
+
+
+def test_a_taken_space_name_opens_more_options(watched, node):
+    page, seen = watched
+    seen.tolerated.append("/v2/CreateAccount")
+    client = Client(node)
+    with_space(node, "tom")
+    dialog = start_adding(page, node, "Tom.")
+    space = dialog.get_by_label("Name of the private space")
+    expect(space).to_be_hidden()
+    press(dialog, "Create")
+    expect(space).to_be_visible()
+    expect(space).to_have_value("tom-private")
+    expect(dialog.get_by_role("alert")).to_contain_text("already exists")
+    look(page, "taken")
+    space.fill("thomas")
+    press(dialog, "Create")
+    press(page, "Done")
+    assert grants(client, "Tom.") == {("thomas", "", "write", False)}
 
 
 def test_a_new_key_deletes_permanently_only_if_that_is_ticked(page, node):
