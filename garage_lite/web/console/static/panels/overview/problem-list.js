@@ -29,7 +29,7 @@ export function problemsOf(facts) {
     ...troubles(facts),
     ...(isSettled ? notices(facts) : []),
     ...warnings(facts),
-    ...(isSettled ? [filesOnCard(facts), backupGap(facts), ...advice(facts)] : []),
+    ...(isSettled ? [filesOnCard(facts), backupGap(facts), leftOut(facts), ...advice(facts)] : []),
   ];
   return all.filter(Boolean);
 }
@@ -201,9 +201,9 @@ function filesOnCard({ unusedDisk }) {
   return { key: "card", sentence: t("problem.on_card"), link, details: [diskText(unusedDisk)] };
 }
 
-/** Return the first reason why some files have no backup on another disk, as {text, details}. */
+/** Return the first reason why the files have no backup on another disk, as {text, details}. */
 function gapOf({ backups, places, current }) {
-  const { destinations, lastGood, inNoBackup, isTrialRestore, unavailableReason } = backups;
+  const { destinations, lastGood, isTrialRestore, unavailableReason } = backups;
   if (isTrialRestore) return { text: t("backup.trial") };
   if (unavailableReason) {
     return {
@@ -227,7 +227,6 @@ function gapOf({ backups, places, current }) {
       needsDestination: true,
     };
   }
-  if (inNoBackup.length) return { text: t("problem.left_out", { names: namesOf(inNoBackup) }) };
   return null;
 }
 
@@ -246,6 +245,18 @@ function backupGap(facts) {
     link: gap.needsDestination ? setUp : { text: t("do.see_backups"), href: to("settings") },
     details: [...(gap.details || []), disk && diskText(disk)],
     isAdvice: facts.current.durability.copies > 1 && !facts.backups.isTrialRestore,
+  };
+}
+
+/** A better place for the backup would not bring these spaces into it, so this is no `backupGap`. */
+function leftOut({ backups, current }) {
+  if (!backups?.destinations.length || !backups.inNoBackup.length) return null;
+  if (backups.isTrialRestore || backups.unavailableReason) return null;
+  return {
+    key: "left out",
+    sentence: t("problem.left_out", { names: namesOf(backups.inNoBackup) }),
+    link: { text: t("do.see_backups"), href: to("settings") },
+    isAdvice: current.durability.copies > 1,
   };
 }
 
