@@ -62,7 +62,7 @@ function Reconnect({ plan, choose, reload }) {
 
 function Options({ plan, choose }) {
   const { verdict, nodes, running, silent, replacements, copies, copiesAfter } = plan;
-  if (!nodes.length) return html`<${Notice} kind="good">${t("health.good_text")}<//>`;
+  if (!nodes.length) return html`<${Notice} kind="good">${t("gone.all_online")}<//>`;
   // The verdict counts only the copies of the layout, and not the one that a retiring box keeps.
   if (verdict === "no_copy" && plan.isStalled) {
     return html`<${Health} kind="warn" title=${t("membership.stalled")} text=${t("membership.stalled_text")}>
