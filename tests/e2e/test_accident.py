@@ -176,6 +176,7 @@ def test_every_original_comes_back(browser, tmp_path, boxes, days):
             press(page, "Undo")
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("Earlier changes that are not included", **SLOW)
+        press(page, "Show the days")
         slow_days = dialog.get_by_role("radio", name=re.compile("[^0-9]4 deleted, 6 replaced"))
         expect(slow_days).to_have_count(LAST_DAY - FIRST_DAY)
         expect(dialog).to_contain_text("84 deleted, 126 replaced")

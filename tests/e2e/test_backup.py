@@ -22,6 +22,7 @@ from tests.e2e.backup_pages import (
     from_menu,
     log_in,
     look,
+    open_backup_dialog,
     open_overview,
     press,
     read_and_confirm_the_sheet,
@@ -31,7 +32,9 @@ from tests.e2e.backup_pages import (
     usb_disk,
     wait_for_node,
 )
-from tests.e2e.browser import PASSWORD, opened, picture
+from tests.e2e.browser import PASSWORD, more_options, opened, picture
+from tests.e2e.files_page import go_to
+from tests.e2e.overview_page import details_of, problem
 from tests.privileged.host import SimDisk
 from tests.services.friends.two_nodes import back_up, befriended, shown
 from tests.support.waiting import until
@@ -115,7 +118,9 @@ def restore_the_deleted_file(page):
 def back_up_to_a_folder(page, folder):
     press(page, "Add a destination")
     expect(page.get_by_role("radio", name="WD Elements")).to_be_disabled()
+    page.get_by_role("radio", name="Folder").check()
     page.locator("[name=folder]").fill(str(folder))
+    more_options(page)
     page.get_by_label("Encrypt the backup").uncheck()
     schedule(page)
     expect(page.locator("dialog [role=alert]")).to_contain_text("same disk as the data")
@@ -130,7 +135,7 @@ def back_up_to_a_folder(page, folder):
     destination.get_by_role("button", name="Restore and more").click()
     picture(page, "backup-menu-wide")
     look(page, "backup-menu")
-    press(page, "Change")
+    page.get_by_role("menuitem", name="Change", exact=True).click()
     expect(page.get_by_label("Latest")).to_have_value("3")
     expect(page.locator("dialog :is(.danger, .notice)")).to_have_count(0)
     for label, count in {"Latest": "1", "Daily": "0", "Weekly": "0", "Monthly": "0"}.items():
@@ -164,10 +169,8 @@ def old(browser, tmp_path_factory):
         key = store(box)
         log_in(page, box, PASSWORD)
         open_overview(page)
-        expect(page.get_by_text("This box has no backup yet")).to_be_visible()
-        page.get_by_role("link", name="Backups", exact=True).click()
-        press(page, "Set up backups")
-        expect(page.get_by_role("radio", name="WD Elements")).to_be_checked()
+        open_backup_dialog(page)
+        page.get_by_role("radio", name="WD Elements").check()
         look(page, "backup-dialog")
         schedule(page, "not the password")
         expect(page.locator("dialog [role=alert]")).to_be_visible()
@@ -361,9 +364,9 @@ def test_a_cluster_is_restored_from_an_s3_server(browser, node, tmp_path):
             app_key = store(first)
             log_in(page, first, PASSWORD)
             open_overview(page)
-            expect(page.get_by_text("one of its boxes should back it up")).to_be_visible()
-            page.get_by_role("link", name="Backups", exact=True).click()
-            press(page, "Set up backups")
+            gap = "This box makes no backups, and one of your boxes should."
+            expect(details_of(problem(page, gap))).to_contain_text("A deletion reaches every copy")
+            open_backup_dialog(page, gap)
             choose_the_server(key.secret_key)
             schedule(page)
             expect(page.locator(".sheet")).to_contain_text(key.access_key)
@@ -401,7 +404,7 @@ def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
             box.set_up(finish=True)
             log_in(page, box, PASSWORD)
             open_overview(page)
-            page.get_by_role("link", name="Backups", exact=True).click()
+            go_to(page, "Settings")
         store(guest_box)
         press(host, "Invite a friend")
         host.locator("dialog [name=name]").fill("anna")
@@ -426,7 +429,7 @@ def test_a_friend_imports_the_first_copy_from_a_disk(browser, tmp_path):
 
         guest_machine.plug(host_machine.unplug("sdb"))
         press(guest, "Set up backups")
-        expect(guest.get_by_role("radio", name="WD Elements")).to_be_checked()
+        guest.get_by_role("radio", name="WD Elements").check()
         schedule(guest)
         passphrase = read_and_confirm_the_sheet(guest)
         expect(guest.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
@@ -507,8 +510,10 @@ def test_a_trial_is_restored_from_an_earlier_state_at_a_friend(browser, tmp_path
         with opened(browser) as (page, _):
             log_in(page, box, NEW_PASSWORD)
             open_overview(page)
-            expect(page.get_by_text("backups and alerts are off")).to_be_visible()
-            page.get_by_role("link", name="Backups", exact=True).click()
+            trial = problem(page, "Trial restore: backups and alerts are off.")
+            expect(trial).to_be_visible()
+            picture(page, "overview-trial")
+            trial.get_by_role("link", name="Show the backups").click()
             expect(page.get_by_text("This box is a trial restore")).to_be_visible()
             look(page, "backup-trial")
             press(page, "Make it the real box")

@@ -9,7 +9,8 @@ from playwright.sync_api import expect
 
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.backup_pages import SLOW, from_menu, press, schedule
-from tests.e2e.browser import PASSWORD
+from tests.e2e.browser import PASSWORD, more_options
+from tests.e2e.overview_page import problem
 from tests.e2e.rescue import look
 from tests.services.backup.machine import BUCKET, Machine
 from tests.support.process import REGION
@@ -25,8 +26,10 @@ KEPT = {
 
 def add_folder(page, button, folder):
     press(page, button)
+    page.get_by_role("radio", name="Folder").check()
     page.get_by_label("Folder path").fill(str(folder))
     page.get_by_label("Allow a folder on the same disk").check()
+    more_options(page)
     page.get_by_label("Encrypt the backup").uncheck()
 
 
@@ -49,7 +52,7 @@ def test_a_bucket_is_left_out_and_two_folders_take_turns(page, node, tmp_path):
     from_menu(page, "Restore files")
     expect(page.get_by_text("this backup has none of its files")).to_be_visible(**SLOW)
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("none of this box’s backups: films")).to_be_visible(**SLOW)
+    expect(problem(page, "These spaces are in no backup: films.")).to_be_visible(**SLOW)
     look(page, "plan-overview")
 
     (tmp_path / "one").rename(tmp_path / "away")
@@ -75,7 +78,7 @@ def test_folders_with_the_same_name_have_different_titles(page, node, tmp_path):
         node.asked("SetBackupSchedule", {"destination": str(folder), "add": True, "force": True})
     page.goto(f"{node.url}/#/overview")
     for name in (*folders[:2], "other"):
-        expect(page.get_by_role("heading", name=f"Folder {name}", exact=True)).to_be_visible(**SLOW)
+        expect(page.get_by_role("link", name=f"Folder {name}", exact=True)).to_be_visible(**SLOW)
     look(page, "plan-same-names")
     node.asked("SetBackupSchedule", {"remove": True})
 

@@ -12,6 +12,7 @@ from tests.e2e.browser import PASSWORD as OWNER_PASSWORD
 from tests.e2e.browser import WIDE, check_accessible, check_fits, opened, picture, prefer_lists
 from tests.e2e.client import Client
 from tests.e2e.files_page import entry_names, from_header_menu, sort_by
+from tests.e2e.overview_page import details_of, problem
 from tests.web.console.old_uploads import BackdatingNode
 from tests.web.console.visitor import PASSWORD, boto_for, new_member, with_space
 
@@ -231,8 +232,8 @@ def test_free_space_deletes_old_uploads_and_offers_only_what_exists(browser, tmp
         page.context.add_cookies([{"name": "gl_s", "value": node.claim(), "url": node.url}])
         kid, space = leave_uploads(node)
         page.goto(f"{node.url}/#/overview")
-        problem = page.locator("article", has_text="The quota of kid")
-        expect(problem).to_contain_text("1 (90 kB) has received nothing", timeout=90_000)
+        full = problem(page, "kid has no room left, so an upload was refused.")
+        expect(details_of(full, timeout=90_000)).to_contain_text("1 (90 kB) has received nothing")
         look(page, "old-uploads-problem")
 
         page.goto(f"{node.url}/#/buckets/space")

@@ -8,7 +8,7 @@ from contextlib import closing
 import boto3
 from playwright.sync_api import expect
 
-from tests.e2e.browser import PASSWORD, check_accessible, confirm, picture
+from tests.e2e.browser import PASSWORD, check_accessible, confirm, more_options, picture
 from tests.e2e.client import Client
 from tests.e2e.files_page import from_header_menu
 from tests.support.process import REGION
@@ -33,6 +33,7 @@ def test_a_preview_and_a_restore(page, node):
         page.goto(f"{node.url}/#/buckets/{bucket}/files")
         from_header_menu(page, "Go back in time")
         page.get_by_label("Date and time").fill(page.evaluate(_LOCAL_TIME, then * 1000))
+        more_options(page)
         page.get_by_label("Move newer files to the bin").check()
         page.get_by_role("button", name="Preview").click()
         expect(page.get_by_role("button", name="Restore now")).to_be_visible()

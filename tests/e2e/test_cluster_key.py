@@ -9,6 +9,7 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.appliance import Appliance
 from tests.e2e.backup_pages import SLOW, log_in, press
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.overview_page import details_of, problem
 from tests.support.process import Key
 
 
@@ -31,7 +32,9 @@ def test_the_key_stays_off_the_data_disk_and_comes_back_from_a_kit(browser, tmp_
             log_in(page, box, PASSWORD)
             # The warning that there is no backup has a link of the same name.
             page.locator('.banner a[href="#/overview"]', has_text="Show").click(**SLOW)
-            expect(page.get_by_role("heading", name="exists only on home")).to_be_visible(**SLOW)
+            unsaved = problem(page, "The key to your encrypted files exists only on this box.")
+            expect(details_of(unsaved, **SLOW)).to_contain_text("recovery kit")
+            picture(page, "cluster-key-unsaved")
             page.goto(f"{box.url}/#/settings/security")
             press(page, "Rotate the key")
             press(page, "Create a new key")

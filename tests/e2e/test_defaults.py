@@ -20,6 +20,7 @@ from tests.durability.small_disk import fill_up, small_disk
 from tests.e2e.backup_pages import SLOW, press, running_box
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, confirm, opened, picture
 from tests.e2e.files_page import from_header_menu
+from tests.e2e.overview_page import details_of, problem
 from tests.privileged.host import SimDisk
 from tests.support.waiting import until
 from tests.web.console.visitor import Visitor, with_space
@@ -104,15 +105,18 @@ class Household:
     def usage(self, bucket):
         return self.box.asked(f"GetBucketVersionUsage?bucketId={self.id_of(bucket)}")
 
-    def follow_remedies(self, name, title, usage):
+    def follow_remedies(self, name, sentence, usage, route):
+        """Follow every link of a problem, whose own button must lead to `route`."""
         page, url = self.page, self.box.url
         page.goto(f"{url}/#/overview")
-        problem = page.locator("article", has_text=title)
-        expect(problem).to_contain_text(usage, **SLOW)
+        found = problem(page, sentence)
+        expect(found).to_be_visible(**SLOW)
         look(page, name)
-        links = problem.locator("a").evaluate_all("links => links.map(link => link.href)")
-        assert "#/buckets/space" in links[0]
-        for link in links:
+        expect(details_of(found)).to_contain_text(usage, **SLOW)
+        look(page, f"{name}-details")
+        links = found.locator("a").evaluate_all("links => links.map(link => link.href)")
+        assert route in links[0] and any("#/buckets/space" in link for link in links)
+        for link in dict.fromkeys(links):
             page.goto(link)
             page.reload(wait_until="networkidle")
             wait(page)
@@ -139,7 +143,7 @@ def fill_the_disk(home, disk):
     )
     other.close()
     usage = "Files take 10.5 MB, the bin 100 kB, and old versions 390 MB."
-    home.follow_remedies("full-disk", "is full", usage)
+    home.follow_remedies("full-disk", "A disk of this box is full.", usage, "#/buckets/space")
     assert home.usage("files")["oldVersions"] == 40, "nothing was chosen, so nothing is gone"
     page.goto(f"{home.box.url}/#/buckets/space")
     wait(page)
@@ -158,7 +162,7 @@ def fill_a_quota(home, browser):
     page, box, zoe = home.page, home.box, Visitor(home.box)
     page.goto(f"{box.url}/#/accounts")
     press(page, "Add a person")
-    page.get_by_label("Name").fill("zoe")
+    page.get_by_label("Name", exact=True).fill("zoe")
     page.get_by_label("Your password, to confirm").fill(PASSWORD)
     look(page, "person")
     press(page, "Create")
@@ -176,7 +180,8 @@ def fill_a_quota(home, browser):
         assert not re.search("bucket", hers.inner_text("body"), re.I)
         look(hers, "member-space")
     usage = "Files take 100 kB, the bin 0 bytes, and old versions 100 kB."
-    home.follow_remedies("full-quota", "The quota of zoe", usage)
+    sentence = "zoe has no room left, so an upload was refused."
+    home.follow_remedies("full-quota", sentence, usage, "#/accounts/zoe")
     assert box.asked("GetAccountInfo?name=zoe")["grants"][1:] == [], "she was given no other files"
 
 

@@ -16,8 +16,9 @@ from tests.e2e.backup_pages import (
     press,
     running_box,
 )
-from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import PASSWORD, check_accessible, check_fits, more_options, opened, picture
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.overview_page import details_of, problem
 from tests.e2e.wizard_pages import see
 from tests.privileged.host import TB, SimDisk
 from tests.support.requirements import unavailable
@@ -90,6 +91,29 @@ def test_erasing_needs_a_choice_and_the_password(page, tmp_path):
         see(page, "files")
 
 
+@pytest.mark.parametrize("has_second_disk", [False, True])
+def test_the_last_page_has_one_main_button(page, tmp_path, has_second_disk):
+    second = [SimDisk("sdb", TB // 2, "WD Elements")] if has_second_disk else []
+    with running_box(tmp_path / "box", SimDisk("sda", model="Samsung T7"), *second) as (box, _):
+        claim(page, box)
+        page.get_by_role("radio", name="Samsung T7").check()
+        press(page, "Next")
+        see(page, "Start using your storage")
+        shown = ["Set up a backup"] * has_second_disk + ["Open your files"]
+        buttons, main_button = page.locator("main button:visible"), page.locator("main .primary")
+        expect(main_button).to_have_text(shown[:1])
+        expect(buttons).to_have_text(shown)
+        look(page, f"end-{len(second) + 1}-disks")
+        more_options(page)
+        actions = ["Add people", "Connect a device", "Finish", "Open your files", "Set up a backup"]
+        assert sorted(buttons.all_inner_texts()) == actions
+        main_button.click()
+        if has_second_disk:
+            expect(page.get_by_role("radio", name="WD Elements")).to_be_checked(**SLOW)
+        else:
+            see(page, "files")
+
+
 @pytest.mark.parametrize("kind", ["blank", "ntfs", "ours", "unlisted"])
 def test_pairing_takes_only_a_blank_disk(page, first, tmp_path, kind):
     disk = SimDisk("sda", **{"ntfs": NTFS, "ours": OURS}.get(kind, {}))
@@ -139,7 +163,7 @@ def test_only_an_empty_single_box_starts_over(page, first, tmp_path):
         page.locator("[name=folder]").fill(str(box.storage))
         press(page, "Next")
         join(page, first)
-        see(page, "Your node is ready")
+        see(page, "Your box is ready")
         assert len(list(box.storage.glob("*.old-node-*"))) == 2
         box.kill()
         box.start_with_node()
@@ -164,7 +188,7 @@ def test_a_new_card_can_erase_the_disk_that_kept_it_from_joining(page, first, tm
         disk.contents = None
         press(page, "Next")
         join(page, first)
-        see(page, "Your node is ready")
+        see(page, "Your box is ready")
 
 
 def test_files_on_the_card_are_moved_to_an_unused_disk(page, tmp_path):
@@ -180,8 +204,11 @@ def test_files_on_the_card_are_moved_to_an_unused_disk(page, tmp_path):
             machine.plug(SimDisk("sda", 100 * TB, "WD Elements"))
             log_in(page, box, PASSWORD)
             open_overview(page)
-            expect(page.get_by_text("keeps files on its memory card")).to_be_visible(**SLOW)
-            expect(page.get_by_text("Use it for backups")).to_be_hidden()
+            card = problem(page, "Your files are on the memory card or system disk, although")
+            expect(details_of(card, **SLOW)).to_contain_text("does not use WD Elements (sda)")
+            expect(card.get_by_role("link")).to_have_text(["Move the files"])
+            expect(problem(page, "memory card")).to_have_count(1)
+            expect(page.get_by_text("Backups on it would protect")).to_have_count(0)
             look(page, "card")
             page.goto(f"{box.url}/disks")
             page.get_by_role("link", name="Move the files").click()

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, opened, picture
 from tests.e2e.client import Client
-from tests.e2e.wizard_pages import ICON, box, log_in, open_options, see  # noqa: F401
+from tests.e2e.wizard_pages import ICON, box, finish, log_in, open_options  # noqa: F401
 
 
 def test_uploads_are_encrypted_once_the_bucket_card_says_so(page, node):
@@ -42,8 +42,7 @@ def test_the_wizard_switch_holds_until_it_is_turned_off(browser, box):  # noqa: 
         check_accessible(page)
         picture(page, "setup-encryption")
         page.get_by_role("button", name="Create space").click()
-        page.get_by_role("button", name="Finish").click()
-        see(page, "Your node is ready")
+        finish(page)
         assert box.asked("ListKeys") == []
         assert "SSE-S3" in box.cli("bucket", "info", "files")
         assert "SSE-S3" in box.cli("bucket", "create", "second")

@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.e2e.backup_pages import look, press
-from tests.e2e.browser import PASSWORD, confirm, picture
+from tests.e2e.browser import PASSWORD, confirm, more_options, picture
 from tests.support.waiting import until
 from tests.web.console.visitor import Visitor, with_space
 
@@ -114,7 +114,7 @@ def test_a_time_after_the_damage_gets_a_warning(page, node, has_versions):
     accident.undo(hasVersions=has_versions)
     page.wait_for_timeout(1100)
     if has_versions:
-        page.get_by_text("More options").click()
+        more_options(page)
     page.get_by_label("Date and time").fill(now()[:19].removesuffix(":00"))
     press(page, "Preview")
     see(page, "damage may remain" if has_versions else "damaged content comes back too")
@@ -138,6 +138,7 @@ def test_a_folder_can_be_confirmed_while_the_bucket_is_searched(page, node):
     see(page, "Files that come back: 1 ", "25%")
     expect(button).to_have_count(0)
     fields["phase"] = "bucket"
+    more_options(page)
     page.get_by_label("Move newer files to the bin").check()
     press(page, "Preview")
     see(page, "Files that come back: 1 ", "Searching all folders")

@@ -10,7 +10,15 @@ from playwright.sync_api import expect
 
 from tests.cluster.shared_clock import SharedClock
 from tests.e2e.backup_pages import press
-from tests.e2e.browser import PASSWORD, check_accessible, check_fits, confirm, opened, picture
+from tests.e2e.browser import (
+    PASSWORD,
+    check_accessible,
+    check_fits,
+    confirm,
+    more_options,
+    opened,
+    picture,
+)
 from tests.e2e.conftest import ConsoleNode
 from tests.support.waiting import until
 from tests.web.console import visitor
@@ -122,7 +130,10 @@ def test_the_alert_stays_until_the_earlier_days_are_decided(page, family):
         family.go_to_day(day)
         family.scramble(names)
     family.undo_alert()
-    see(page, "Files that come back: 33 ", "0 deleted, 5 replaced", "not included: 7.")
+    see(page, "Files that come back: 33 ", "not included: 7.")
+    look(page, "alert")
+    press(page, "Show the days")
+    expect(page.get_by_role("radio", name="0 deleted, 5 replaced")).to_be_visible()
     look(page, "days")
     confirm(page, "Restore now")
     see(page, "The alert is still open, because “Laptop”")
@@ -171,8 +182,8 @@ def test_other_peoples_work_stays_and_added_files_can_go(page, family):
     family.undo_alert()
     see(page, "Files that come back: 40 ", "other content keeps theirs: 1", "Papers/0 (2).doc")
     expect(page.get_by_text("Files that go to the bin")).to_have_count(0)
+    more_options(page)
     page.get_by_role("radio", name="40 replaced").check()
-    page.get_by_text("More options").click()
     page.get_by_label("Move the files that “Laptop” added").check()
     see(page, "Files that go to the bin: 1 ", "This is a preview.")
     look(page, "options")
@@ -233,6 +244,7 @@ def test_choosing_the_day_of_a_persons_alert_closes_it(page, family):
     family.open()
     expect(page.get_by_text("Person: zoe.")).to_be_visible()
     press(page, "Undo")
+    more_options(page)
     page.get_by_role("radio", name="40 deleted").check()
     confirm(page, "Restore now")
     see(page, "The alert is closed.")

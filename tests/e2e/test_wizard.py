@@ -7,7 +7,7 @@ import re
 from playwright.sync_api import Browser, expect
 
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import PASSWORD, SECONDS_MAX, opened
+from tests.e2e.browser import PASSWORD, SECONDS_MAX, more_options, opened
 from tests.e2e.wizard_user import Person, box
 from tests.support.waiting import until
 
@@ -33,10 +33,10 @@ def test_from_power_on_to_the_first_bucket(browser: Browser, box: Appliance) -> 
         expect(page.get_by_text("Step 3 of 3")).to_be_visible()
         expect(page.get_by_text("per second")).to_be_visible()
         expect(page.get_by_role("main")).not_to_contain_text("bucket")
-        expect(page.locator("button.primary")).to_have_text("Set up a backup")
-        person.click("Finish")
+        expect(page.locator("button.primary")).to_have_text("Open your files")
+        person.click("Open your files")
         assert person.clicks <= CLICKS_MAX and person.typed <= TYPED_MAX
-        person.see("Your node is ready")
+        person.see("files")
         assert box.asked("ListKeys") == []
         (bucket,) = box.asked("ListBucketsInfo")
         assert (bucket["globalAliases"], bucket["versioning"]) == (["files"], "Enabled")
@@ -45,6 +45,9 @@ def test_from_power_on_to_the_first_bucket(browser: Browser, box: Appliance) -> 
         assert [role["zone"] for role in box.asked("GetClusterLayout")["roles"]] == ["Home"]
         limits = box.command("-c", str(box.config), "node", "limit")
         assert re.search(r"^\w{16} +[\d.]+ [MGT]B ", limits, re.MULTILINE), limits
+        page.goto(f"{box.url}/setup/done")
+        person.see("Your box is ready")
         page.get_by_role("link", name="Set up a backup").click()
+        more_options(page)
         expect(page.get_by_role("dialog").get_by_label("Encrypt the backup")).to_be_checked()
     until(lambda: not box.code_file.exists(), SECONDS_MAX)

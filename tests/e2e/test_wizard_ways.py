@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from playwright.sync_api import Browser, expect
+from playwright.sync_api import Browser, Locator, expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.files_page import from_header_menu
-from tests.e2e.wizard_pages import ICON, box, log_in, open_options, see
+from tests.e2e.wizard_pages import ICON, box, finish, log_in, open_options, see
 
 __all__ = ["box"]
 
@@ -115,7 +115,7 @@ def test_a_box_whose_disk_is_gone_for_good_is_set_up_again(
         page.get_by_role("button", name="Next").click()
         expect(page.get_by_role("radio", name="Continue as the box")).to_be_checked()
         page.get_by_role("button", name="Next").click()
-        see(page, "Your node is back")
+        see(page, "Your box is back")
         expect(page.get_by_text("garage.toml")).to_be_hidden()
         check_accessible(page)
     assert "first" in box.cli("bucket", "list")
@@ -130,15 +130,21 @@ def test_french_by_keyboard_on_a_phone_in_dark_mode(browser: Browser, box: Appli
             check_fits(page)
             picture(page, f"setup-{page.url.rpartition('/')[2]}-fr-narrow-dark")
 
-        def press_until(role: str, name: str) -> None:
+        def tab_to(wanted: Locator) -> None:
             """Move the focus to the element using only the Tab key."""
-            wanted = page.get_by_role(role, name=name, exact=True)  # type: ignore[arg-type]
             expect(wanted).to_be_visible()
             for _ in range(60):
                 if wanted.evaluate("element => element === document.activeElement"):
                     return
                 page.keyboard.press("Tab")
-            raise AssertionError(f"no way to {name} by Tab")
+            raise AssertionError(f"no way to {wanted} by Tab")
+
+        def press_until(role: str, name: str) -> None:
+            tab_to(page.get_by_role(role, name=name, exact=True))  # type: ignore[arg-type]
+
+        def open_more_options() -> None:
+            tab_to(page.get_by_text("Plus d’options", exact=True))
+            page.keyboard.press("Enter")
 
         page.goto(f"{box.url}/#c={box.setup_code()}")
         looked_at("Bienvenue sur votre nouvelle box")
@@ -165,6 +171,7 @@ def test_french_by_keyboard_on_a_phone_in_dark_mode(browser: Browser, box: Appli
         press_until("button", "Démarrer la box")
         page.keyboard.press("Enter")
         looked_at("Commencez à utiliser votre stockage")
+        open_more_options()
         press_until("link", "Chiffrer vos fichiers, ou configurer une application")
         page.keyboard.press("Enter")
         looked_at("Que voulez-vous stocker en premier ?")
@@ -175,9 +182,10 @@ def test_french_by_keyboard_on_a_phone_in_dark_mode(browser: Browser, box: Appli
         press_until("button", "Tester la connexion")
         page.keyboard.press("Enter")
         expect(page.get_by_role("status")).to_contain_text("Cela fonctionne")
+        open_more_options()
         press_until("button", "Terminer")
         page.keyboard.press("Enter")
-        looked_at("Votre nœud est prêt")
+        looked_at("Votre box est prête")
 
 
 def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: Appliance) -> None:
@@ -190,7 +198,7 @@ def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: A
         page.get_by_role("button", name="Create space").click()
         page.get_by_text("Mastodon", exact=True).click()
         expect(page.get_by_text("with a host name that").locator("visible=true")).to_have_count(1)
-        page.get_by_role("button", name="Finish").click()
+        finish(page)
         page.get_by_role("link", name="Open the console").click()
         from_header_menu(page, "Space settings")
         page.get_by_role("link", name="Website", exact=True).click()
