@@ -8,10 +8,12 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.e2e.browser import WIDE, check_accessible, check_fits, confirm, picture
 from tests.e2e.default_boxes import SLOW_MS, open_panel, see_closed
+from tests.e2e.overview_page import details_of, problem
 
 REMOVED = "This box was removed from its cluster"
 SPLIT = "Your boxes have split into two groups"
 MEMBER = "This box is a member of its cluster"
+SET_ASIDE = "has set old data aside, which may have files that you lack."
 UNAVAILABLE = "503 (Service Unavailable)"
 """What the browser logs for a request to a box that is removed, cut off or restarting."""
 
@@ -88,10 +90,10 @@ def import_set_aside_files(page: Page) -> None:
 
 def delete_set_aside_files(page: Page) -> None:
     open_panel(page, "overview")
-    banner = page.locator(".health")
-    expect(banner).to_contain_text("set its old data aside", timeout=SLOW_MS)
+    details = details_of(problem(page, SET_ASIDE), timeout=SLOW_MS)
+    expect(details).to_contain_text("set its old data aside")
     is_catching_up = re.compile("layout change|recovering|receiving|syncing")
-    expect(banner).not_to_contain_text(is_catching_up, timeout=SLOW_MS)
+    expect(page.locator(".problems")).not_to_contain_text(is_catching_up, timeout=SLOW_MS)
     look(page, "set-aside-overview")
     open_panel(page, "nodes")
     follow(page, "Show the files")

@@ -8,6 +8,7 @@ from playwright.sync_api import expect
 from garage_lite.core.lsm.manifest import FORMAT
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.overview_page import problem
 from tests.updates.programs import NEW, OLD, make_program
 from tests.updates.releases import serving_releases
 
@@ -47,7 +48,7 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
             expect(card).to_contain_text("only when you confirm it")
             page.goto(f"{box.url}/#/overview")
             expect(page.get_by_role("heading", name="Overview")).to_be_visible()
-            expect(page.locator(".notice", has_text=f"{NEW} is available")).to_be_visible()
+            expect(problem(page, f"{NEW} is available")).to_be_visible()
             look(page, "updates-overview")
             page.goto(f"{box.url}/#/settings/system")
             card.get_by_role("button", name="Install now").click()

@@ -41,7 +41,7 @@ def test_its_owner_needs_no_shell(browser: Browser, box: ConsoleAppliance, machi
     with opened(browser) as (page, watched):
         page.context.add_cookies([{"name": "gl_s", "value": box.log_in(), "url": box.url}])
         page.goto(f"{box.url}/#/settings/system")
-        own = page.locator("section", has=page.get_by_role("heading", name="This box"))
+        own = page.locator("section", has=page.get_by_role("heading", name="This box", exact=True))
         expect(own.get_by_text("The clock is not synchronized")).to_be_visible()
         own.scroll_into_view_if_needed()
         picture(page, "settings-box")
@@ -85,6 +85,6 @@ def test_where_nobody_is_root(browser: Browser, node: ConsoleNode) -> None:
     with opened(browser) as (page, _):
         page.context.add_cookies([{"name": "gl_s", "value": node.log_in(), "url": node.url}])
         page.goto(f"{node.url}/#/settings/system")
-        own = page.locator("section", has=page.get_by_role("heading", name="This box"))
+        own = page.locator("section", has=page.get_by_role("heading", name="This box", exact=True))
         expect(own.get_by_text("System time:")).to_be_visible()
         expect(own.get_by_role("button")).to_have_count(0)

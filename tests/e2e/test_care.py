@@ -16,6 +16,7 @@ from tests.e2e.browser import PASSWORD, Watched, check_accessible, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.files_page import go_to
+from tests.e2e.overview_page import answer, details_of, problem
 from tests.e2e.rescue import look
 
 pytestmark = pytest.mark.timeout(600)
@@ -34,8 +35,9 @@ def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: Consol
 
     page.route("**/v2/GetClusterStatus*", with_second_node)  # A single box needs no kit.
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("Create a recovery kit")).to_be_visible()
-    page.get_by_role("link", name="Recovery kit").click()
+    reminder = problem(page, "This box has no recovery kit.")
+    expect(details_of(reminder)).to_contain_text("Create a recovery kit")
+    reminder.get_by_role("link", name="Recovery kit").click()
     page.get_by_role("button", name="Download recovery kit").click()
     page.get_by_role("dialog").get_by_label("Password").fill(PASSWORD)
     with page.expect_download() as download:
@@ -48,8 +50,9 @@ def test_a_recovery_kit_is_asked_for_until_there_is_one(page: Page, node: Consol
     page.get_by_role("button", name="Done").click()
     expect(page.get_by_text("Your latest recovery kit is up to date.")).to_be_visible()
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("Recent events")).to_be_visible()
-    expect(page.get_by_text("Create a recovery kit")).to_have_count(0)
+    expect(problem(page, "No alerts are set up")).to_be_visible()
+    expect(page.get_by_role("link", name="See what takes the room")).to_be_visible()
+    expect(problem(page, "recovery kit")).to_have_count(0)
 
 
 @pytest.fixture
@@ -104,7 +107,10 @@ def test_a_heartbeat_is_set_tested_and_removed(
     expect(card.get_by_text("127.0.0.1 responded with HTTP status 405.")).to_be_visible()
     look(page, "heartbeat")
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_role("heading", name="can’t send its heartbeat")).to_be_visible()
+    failed = problem(page, "This box can’t reach the service that watches whether it is on.")
+    expect(details_of(failed)).to_contain_text(
+        "can’t send its heartbeat. 127.0.0.1 responded with HTTP status 405."
+    )
     look(page, "heartbeat-failed")
     page.goto(f"{node.url}/#/settings/alerts")
     card.get_by_role("button", name="Remove").click()
@@ -176,16 +182,17 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
 
     real = client.ask("GET", "/v2/ListClusterTroubles")
 
-    def answer(route: Route) -> None:
+    def with_trouble(route: Route) -> None:
         route.fulfill(json={**real, "safety": safety, "troubles": [trouble]})
 
-    page.route("**/v2/ListClusterTroubles*", answer)
+    page.route("**/v2/ListClusterTroubles*", with_trouble)
     page.goto(f"{node.url}/#/overview")
+    failed = problem(page, "The disk on which old-pi keeps its list of files has failed.")
+    expect(answer(page)).to_have_text("Something needs your attention")
+    failed.get_by_role("button", name="What to do").click()
     expect(
-        page.get_by_role("heading", name="The metadata disk of old-pi has failed.")
+        failed.get_by_text("The metadata disk of old-pi has failed (Input/output error).")
     ).to_be_visible()
-    expect(page.get_by_text("Your files need a second copy")).to_have_count(0)
-    page.get_by_text("What else you can do", exact=True).click()
     check_accessible(page)
     picture(page, "advice")
     page.get_by_role("button", name="Review the replacement").click()
@@ -198,13 +205,12 @@ def test_advice_leads_to_what_it_says(page: Page, node: ConsoleNode, client: Cli
 
 def test_a_node_that_hangs_is_no_longer_said_to_work(page, node):
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("Your files need a second copy")).to_be_visible(timeout=30_000)
+    expect(answer(page)).to_have_text("Not yet", timeout=30_000)
     held = []
     page.route("**/v2/ListClusterTroubles*", lambda route: held.append(route))
-    expect(page.get_by_text("Status unknown")).to_be_visible(timeout=40_000)
-    expect(page.get_by_text("Your files need a second copy")).to_have_count(0)
+    expect(answer(page).get_by_role("heading")).to_have_text("Status unknown", timeout=40_000)
     page.unroute_all()
-    expect(page.get_by_text("Your files need a second copy")).to_be_visible(timeout=30_000)
+    expect(answer(page)).to_have_text("Not yet", timeout=30_000)
 
 
 def test_nodes_that_are_off_are_shown_even_without_a_quorum(
@@ -269,10 +275,8 @@ def test_it_says_how_long_data_will_be_on_the_move(
     here["resyncSecsLeft"], moves["updateTrackers"] = 19 * 86400, None
     end = datetime.now() + timedelta(days=19)
     status["nodes"].append(status["nodes"][0] | {"id": "ab" * 32, "resyncSecsLeft": None})
-    page.goto(f"{node.url}/#/overview")
+    page.reload()
     until = f"Online, syncing until about {end.day} {end:%b}"
-    expect(page.get_by_text(until)).to_be_visible()
-    page.goto(f"{node.url}/#/nodes")
     expect(page.get_by_text(until)).to_be_visible()
 
 
@@ -299,11 +303,16 @@ def test_no_copies_are_promised_that_are_still_being_made(
     found = client.ask("GET", "/v2/ListClusterTroubles")
     found["notices"] = [{"kind": "copying", "names": ["attic"]}]
     found["durability"] |= {"survival": "reads_and_writes", "copies": 3, "places": 3}
+    status = client.ask("GET", "/v2/GetClusterStatus", details="true")
+    status["nodes"].append(status["nodes"][0] | {"id": "ab" * 32})
+    page.route("**/v2/GetClusterStatus*", lambda route: route.fulfill(json=status))
     page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=found))
     page.goto(f"{node.url}/#/overview")
-    said = page.get_by_role("status").filter(has_text="Running, and still copying data")
-    expect(said).to_contain_text("attic is still syncing its data. Wait until", timeout=15_000)
-    expect(said).to_contain_text("You have this protection once all boxes are online")
+    expect(answer(page)).to_have_text("Running, and still copying data")
+    copying = problem(page, "attic is still copying files, so don’t replace a box or a disk yet.")
+    expect(details_of(copying)).to_contain_text("attic is still syncing its data. Wait until")
+    expect(page.get_by_text("You have this protection once all boxes are online")).to_be_visible()
+    picture(page, "still-copying")
 
 
 def test_a_risky_removal_says_so(page: Page, node: ConsoleNode, client: Client) -> None:

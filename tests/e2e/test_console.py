@@ -62,6 +62,7 @@ ROUTES = [
     "overview", "buckets", "buckets/{bucket}/files", "buckets/{bucket}/access",
     "buckets/{bucket}/website", "buckets/{bucket}/settings", "keys", "keys/{key}", "nodes",
     "settings", "buckets/transfer", "buckets/links", "advanced", "advanced/tokens", "advanced/kit",
+    "advanced/activity",
     *(f"settings/{name}" for name in ("disks", "network", "alerts", "security", "system")),
     *(f"buckets/{{bucket}}/settings?page={name}"
       for name in ("protection", "applications", "advanced")),
@@ -184,7 +185,7 @@ def test_keys_and_tokens(page: Page, node: ConsoleNode, client: Client) -> None:
     secret = page.get_by_role("dialog").locator("code").nth(1).inner_text()
     page.get_by_role("button", name="Done").click()
     page.get_by_role("link", name="phone").click()
-    expect(page.get_by_role("link", name="Open a bucket")).to_be_visible()
+    expect(page.get_by_role("link", name="Open a space")).to_be_visible()
     page.get_by_role("checkbox", name="Can create spaces").check()
     expect(page.get_by_text("Saved")).to_be_visible()
     key = client.ask("GET", "/v2/GetKeyInfo", search="phone", showSecretKey="true")

@@ -15,6 +15,7 @@ from tests.e2e.appliance import START_SECONDS_MAX
 from tests.e2e.browser import PASSWORD, in_french, opened
 from tests.e2e.client import Client
 from tests.e2e.console_appliance import ConsoleAppliance
+from tests.e2e.overview_page import details_of, problem
 from tests.e2e.rescue import look
 from tests.e2e.supervised import box, ended_with, machine, store_a_file, wait_for
 from tests.privileged.host import SimBox
@@ -102,8 +103,9 @@ def test_a_disk_that_is_gone_is_removed_and_its_files_are_named(
         box.start_with_node()
         until(lambda: b"replace_disk" in client.call("GET", "/v2/ListClusterTroubles").body, 60)
         page.goto(f"{box.url}/#/overview")
-        page.get_by_text("What else you can do").first.click()
-        page.get_by_role("link", name="Show the disks").click()
+        details = details_of(problem(page, "A disk of this box is missing."))
+        look(page, "disks-missing-overview")
+        details.get_by_role("link", name="Show the disks").click()
         missing = page.get_by_role("listitem").filter(has_text="Missing")
         expect(missing).to_be_visible()
         look(page, "disks-missing")

@@ -10,6 +10,7 @@ from playwright.sync_api import Browser, expect
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.console_appliance import ConsoleAppliance
+from tests.e2e.overview_page import details_of, problem
 from tests.support.requirements import require_programs, require_root
 from tests.support.waiting import until
 
@@ -50,9 +51,9 @@ def test_low_voltage_is_dismissed_until_the_power_is_lost(browser: Browser, tmp_
         with opened(browser) as (page, _):
             page.context.add_cookies([{"name": "gl_s", "value": node.claim(), "url": node.url}])
             page.goto(f"{node.url}/#/overview")
-            problem = page.get_by_role("article").filter(has_text="supply voltage")
-            problem.get_by_text("What else you can do").click()
-            problem.get_by_role("button", name="Dismiss the warning").click()
+            details = details_of(problem(page, "The power supply of this box has been too weak."))
+            expect(details).to_contain_text("supply voltage")
+            details.get_by_role("button", name="Dismiss the warning").click()
             page.get_by_role("dialog").get_by_role("button", name="Dismiss the warning").click()
             expect(page.get_by_role("dialog")).to_have_count(0)
         node.stop()

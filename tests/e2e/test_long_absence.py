@@ -34,12 +34,14 @@ from tests.e2e.default_boxes import (
     log_in,
     open_panel,
     press,
+    see_health,
     see_title,
     start_cluster,
     switch_on_with_browser,
     t,
     type_into,
 )
+from tests.e2e.overview_page import details_of, problem
 from tests.support.process import CLIENT_PATH
 from tests.support.requirements import require_programs
 from tests.support.tiers import ROOT
@@ -127,7 +129,6 @@ class Home:
     def open_overview(self):
         self.page.clock.set_system_time(time.time() + self._clock.ahead_seconds)
         log_in(self.page, f"http://{NAME}")
-        return self.page.locator(".health")
 
 
 def set_up_first(home):
@@ -284,21 +285,24 @@ def see_the_absence(running, away):
     for home in running:
         said = home.troubles()
         assert absence in said and t("offline.long_remedy") in said, said
-        banner = home.open_overview()
-        expect(banner).to_contain_text(absence)
-        expect(banner).to_contain_text(t("offline.hint", n=1))
-        expect(banner.get_by_role("link", name=t("offline.gone", n=1))).to_be_visible()
+        home.open_overview()
+        offline = problem(home.page, f"{away.name} is offline, so check its power and its network.")
+        details = details_of(offline)
+        expect(details).to_contain_text(absence)
+        expect(details).to_contain_text(t("offline.hint", n=1))
+        expect(offline.get_by_role("link", name=t("offline.gone", n=1))).to_be_visible()
         picture(home.page, f"long-absence-{home.name}")
 
 
 def see_no_advice_to_remove(away, running):
     """The box still has the conditional remedies of any outage, which a sole survivor needs."""
     said = away.troubles()
-    banner = away.open_overview()
-    expect(banner).to_contain_text(running[1].name)
+    away.open_overview()
+    offline = problem(away.page, "are offline, so check their power and your network.")
+    expect(details_of(offline)).to_contain_text(running[1].name)
     picture(away.page, "long-absence-cut-off")
     assert running[1].name in said
-    for text in (said, banner.inner_text()):
+    for text in (said, away.page.locator(".safety").text_content()):
         assert "has been away" not in text and t("offline.long_remedy") not in text, text
 
 
@@ -355,9 +359,7 @@ def test_a_box_returns_after_a_month_without_internet(tmp_path, monkeypatch):
         join(anna, cleo, LOWEST_KEY)
         assert min(homes, key=lambda home: home.cli("node", "id", "-q")) is cleo
         for home in homes:
-            open_panel(home.page, "overview")
-            working = home.page.get_by_role("heading", name=t("health.good"))
-            expect(working).to_be_visible(timeout=SLOW_MS)
+            see_health(home.page, "health.good")
             home.page.goto("about:blank")
             home.configure_rclone(access_key, secret_key)
         anna.cli("bucket", "create", "plain")

@@ -12,6 +12,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
+from tests.e2e.overview_page import details_of, problem
 from tests.e2e.rescue import NAME, look, make_node
 from tests.support.process import PROGRAM
 from tests.support.stored_blocks import pack_files
@@ -80,31 +81,49 @@ def test_a_loss_is_accepted_in_a_shell(make_node) -> None:
 
 
 @pytest.mark.parametrize(
-    ("locale", "title", "affected", "accept"),
+    ("locale", "missing", "affected", "outdated", "cause", "accept"),
     [
-        ("en-GB", "older metadata", "known to be affected", "loss accept --yes"),
-        ("fr-FR", "métadonnées trop anciennes", "fichier touché", "acceptez la perte"),
+        (
+            "en-GB",
+            "This box is missing parts of some files, and could not get them back.",
+            "known to be affected",
+            "This box is using an outdated list of files, so recent files may be missing.",
+            "older metadata",
+            "loss accept --yes",
+        ),
+        (
+            "fr-FR",
+            "Il manque à cette box des parties de certains fichiers",
+            "fichier touché",
+            "Cette box utilise une liste de fichiers périmée",
+            "métadonnées trop anciennes",
+            "acceptez la perte",
+        ),
     ],
+    ids=["en", "fr"],
 )
-def test_a_loss_is_accepted_in_the_console(browser, make_node, locale, title, affected, accept):
+def test_a_loss_is_accepted_in_the_console(
+    browser, make_node, locale, missing, affected, outdated, cause, accept
+):
     node = make_node("one")
     cookie = go_back_and_lose_a_pack(node)
     assert Client(node).call("POST", "/v2/AcceptLosses", b"{}", node="self").status == 403
     with opened(browser, locale=locale) as (page, _):
         page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": node.url}])
         page.goto(f"{node.url}/#/overview")
-        missing = page.get_by_role("article").filter(has_text=affected)
-        expect(missing.get_by_text(f"photos/{NAME}", exact=True)).to_be_visible()
-        problem = page.get_by_role("article").filter(has_text=title)
-        problem.locator("summary").click()
+        files = details_of(problem(page, missing))
+        expect(files).to_contain_text(affected)
+        expect(files.get_by_text(f"photos/{NAME}", exact=True)).to_be_visible()
+        details = details_of(problem(page, outdated))
+        expect(details).to_contain_text(cause)
         look(page, f"loss-{locale}")
-        problem.get_by_role("listitem").filter(has_text=accept).get_by_role("button").click()
+        details.get_by_role("listitem").filter(has_text=accept).get_by_role("button").click()
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text("100")
         look(page, f"loss-accept-{locale}")
         dialog.locator("input[type=password]").fill(PASSWORD)
         dialog.locator("input[type=password]").press("Enter")
-        expect(problem).to_have_count(0)
+        expect(problem(page, outdated)).to_have_count(0)
     assert "older_metadata" not in node.cli("loss", "list")
     actions = [each["action"] for each in Client(node).ask("GET", "/api/audit")]
     assert "AcceptLosses" in actions
@@ -128,14 +147,25 @@ def test_a_repair_that_waits_is_one_problem_without_an_offer_to_accept_it(
     node.start()
     until(lambda: "It has to wait" in run(node, "troubles")[1], pause=0.2, log=node.log_tail)
     cookie = node.log_in()
-    for locale, state, advice in (
-        ("en-GB", "0 of 1 blocks. It has to wait. The backup in", "Remove that obstacle"),
-        ("fr-FR", "sur 1. La réparation doit attendre. La sauvegarde", "Levez cet obstacle"),
+    for locale, sentence, state, advice in (
+        (
+            "en-GB",
+            "This box is waiting to restore damaged files from a backup.",
+            "0 of 1 blocks. It has to wait. The backup in",
+            "Remove that obstacle",
+        ),
+        (
+            "fr-FR",
+            "Cette box attend de pouvoir restaurer des fichiers abîmés",
+            "sur 1. La réparation doit attendre. La sauvegarde",
+            "Levez cet obstacle",
+        ),
     ):
         with opened(browser, locale=locale) as (page, _):
             page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": node.url}])
             page.goto(f"{node.url}/#/overview")
-            problem = page.get_by_role("article").filter(has_text=state)
-            expect(problem).to_contain_text(advice)
+            details = details_of(problem(page, sentence))
+            expect(details).to_contain_text(state)
+            expect(details).to_contain_text(advice)
             expect(page.get_by_role("main")).not_to_contain_text("accept")
             look(page, f"repair-{locale}")

@@ -70,7 +70,7 @@ def test_the_owner_allows_reading_during_an_outage(browser: Browser, tmp_path, m
         page.on("request", lambda sent: sent.method == "PUT" and writes.append(sent.url))
         go_to(page, "All spaces")
         expect(page.get_by_role("main").get_by_role("link", name="family")).to_be_visible()
-        expect(page.get_by_role("button", name="bucket")).to_have_count(0)
+        expect(page.get_by_role("button", name="New space")).to_have_count(0)
         page.get_by_role("main").get_by_role("link", name="family").click()
         page.get_by_text("notes.txt").click()
         dialog = page.get_by_role("dialog")

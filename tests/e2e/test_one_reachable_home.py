@@ -13,6 +13,7 @@ from tests.cluster.home_router import FRIEND, INSIDE, PCP_ONLY, homes
 from tests.e2e.browser import PASSWORD, check_accessible, launch, opened, picture
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.default_boxes import log_in, open_panel, press, see_title, t, type_into
+from tests.e2e.overview_page import details_of, problem
 from tests.support.process import NodeProcess
 from tests.support.requirements import require_programs
 from tests.support.waiting import until
@@ -94,6 +95,7 @@ def see_the_warning(page, boxes):
         press(page, "claim.button")
         page.wait_for_url(lambda url: "claim" not in url)
         log_in(page, box.url)
+        details_of(problem(page, "Some boxes reach each other only through anna."))
         for panel in ("overview", "nodes"):
             open_panel(page, panel)
             expect(page.get_by_text(warning)).to_be_visible()
@@ -103,11 +105,12 @@ def see_the_warning(page, boxes):
 
 def open_reconnection(page, box, other):
     log_in(page, box.url)
-    banner = page.locator(".health")
-    expect(banner).to_contain_text(t("notice.offline", n=1, names="anna"))
-    expect(banner).to_contain_text(t("notice.cut_off", n=1, names=other.name))
+    offline = problem(page, "anna is offline, so check its power and its network.")
+    expect(details_of(offline)).to_contain_text(t("notice.offline", n=1, names="anna"))
+    cut_off = problem(page, f"{other.name} can’t be reached, but may well be on.")
+    expect(details_of(cut_off)).to_contain_text(t("notice.cut_off", n=1, names=other.name))
     picture(page, "only-path-lost")
-    banner.get_by_role("link", name=t("relay.reconnect")).click()
+    cut_off.get_by_role("link", name=t("relay.reconnect")).click()
     see_title(page, "relay.reconnect")
     removal = page.get_by_role("button", name=t("gone.without", names=""))
     confirmation = page.get_by_label(t("gone.relay_confirm", names=other.name))

@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.browser import PASSWORD, opened
 from tests.e2e.client import Client
+from tests.e2e.overview_page import details_of, problem
 from tests.e2e.rescue import NAME, look, make_node
 from tests.support.process import free_ports
 
@@ -36,9 +37,10 @@ def test_only_files_that_are_still_lost_are_deleted(browser, make_node) -> None:
         watched.tolerated = ["403 (Forbidden)"]
         page.context.add_cookies([{"name": "gl_s", "value": cookie, "url": node.url}])
         page.goto(f"{node.url}/#/overview")
-        problem = page.get_by_role("article").filter(has_text="is missing data blocks")
-        problem.get_by_text("What else you can do").click(timeout=120_000)
-        problem.get_by_role("listitem").filter(has_text="affected").get_by_role("link").click()
+        missing = problem(page, "This box is missing parts of some files")
+        details = details_of(missing, timeout=120_000)
+        expect(details).to_contain_text("is missing data blocks")
+        details.get_by_role("listitem").filter(has_text="affected").get_by_role("link").click()
         page.get_by_role("button", name="Fetch again").click()
         expect(page.get_by_text("trying to fetch the blocks again")).to_be_visible()
         page.reload()

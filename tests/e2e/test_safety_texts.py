@@ -11,6 +11,7 @@ from garage_lite.core.layout.zones import existing_spelling
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.client import Client
 from tests.e2e.files_page import select, toast
+from tests.e2e.overview_page import answer, details_of, problem
 from tests.support.stored_blocks import stored_blocks
 
 
@@ -104,5 +105,6 @@ def test_versions_and_lost_blocks(page, node):
     block.lose()
     node.start()
     page.goto(f"{node.url}/#/overview")
-    expect(page.get_by_text("is missing data blocks").first).to_be_visible()
-    expect(page.get_by_text("Your files need a second copy")).to_have_count(0)
+    missing = problem(page, "This box is missing parts of some files, and could not get them back.")
+    expect(details_of(missing)).to_contain_text("is missing data blocks")
+    expect(answer(page)).to_have_text("Some files can’t be read or written right now")

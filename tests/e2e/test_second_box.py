@@ -72,8 +72,8 @@ def test_by_an_invitation(browser: Browser, boxes: list[Appliance]) -> None:
         expect(page.get_by_role("button", name="Starting the box")).to_be_disabled()
         form.evaluate("form => form.submit()")
         title = page.get_by_role("heading", level=1)
-        expect(title).to_have_text("Your node is ready", timeout=60_000)
-        expect(page.get_by_text("Add nodes only if")).to_have_count(0)
+        expect(title).to_have_text("Your box is ready", timeout=60_000)
+        expect(page.get_by_text("Add boxes only if")).to_have_count(0)
         limit_the_line(page, second)
     settle(boxes)
     assert roles(first) == roles(second) == ["home", "parents"]
@@ -172,6 +172,6 @@ def test_by_a_recovery_kit(browser: Browser, boxes: list[Appliance]) -> None:
         page.get_by_label("Recovery phrase (six words)", exact=True).fill(made["phrase"])
         page.get_by_role("button", name="Next").click()
         title = page.get_by_role("heading", level=1)
-        expect(title).to_have_text("Your node was recovered without its files", timeout=60_000)
+        expect(title).to_have_text("Your box was recovered without its files", timeout=60_000)
         expect(page.get_by_text("No data was found.")).to_be_visible()
     assert second.cli("node", "id", "-q") == name

@@ -10,6 +10,7 @@ from playwright.sync_api import expect
 from tests.clients.conftest import Site, boto_client
 from tests.e2e.backup_pages import SLOW, log_in, look, press, running_box
 from tests.e2e.browser import PASSWORD, opened
+from tests.e2e.overview_page import problem
 from tests.e2e.wizard_pages import see
 from tests.support.waiting import until
 
@@ -78,7 +79,7 @@ def test_a_removed_box_joins_as_a_new_one_and_deletes_its_old_data(page, tmp_pat
         press(page, "Next")
         page.get_by_label("Location", exact=True).fill("attic")
         press(page, "Start the box")
-        see(page, "Your node is ready")
+        see(page, "Your box is ready")
         assert len(first.asked("GetClusterLayout")["roles"]) == 2
 
         data, meta = sorted(box.storage.glob("*.old-node-*"))
@@ -91,7 +92,8 @@ def test_a_removed_box_joins_as_a_new_one_and_deletes_its_old_data(page, tmp_pat
         box.start_with_node()
         until(lambda: "old_data_kept" in str(first.asked("ListClusterTroubles")), 60, pause=0.5)
         page.goto(f"{box.url}/#/overview")
-        expect(page.get_by_text("before it was set up again").first).to_be_visible(**SLOW)
+        kept = problem(page, "still keeps the data from before it was set up again.")
+        expect(kept).to_be_visible(**SLOW)
         look(page, "again-overview")
         page.goto(f"{box.url}/#/settings/disks")
         expect(page.get_by_text(str(data), exact=True)).to_be_visible(**SLOW)

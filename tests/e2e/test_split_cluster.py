@@ -36,6 +36,7 @@ from tests.e2e.default_boxes import (
 )
 from tests.e2e.files_page import header
 from tests.e2e.membership_pages import (
+    SET_ASIDE,
     SPLIT,
     UNAVAILABLE,
     agree,
@@ -49,6 +50,7 @@ from tests.e2e.membership_pages import (
     see_heading,
 )
 from tests.e2e.networks import run_on
+from tests.e2e.overview_page import details_of, problem
 from tests.support.requirements import require_programs
 from tests.support.tiers import ROOT
 
@@ -229,12 +231,15 @@ def test_two_groups_become_one_cluster_with_every_file(
     import_set_aside_files(minority)
     open_panel(majority, "overview")
     see_heading(majority, "Something needs your attention")
-    expect(majority.get_by_text("that box’s own console")).to_be_visible(timeout=SLOW_MS)
+    set_aside = problem(majority, f"garage-3 {SET_ASIDE}")
+    expect(details_of(set_aside, timeout=SLOW_MS)).to_contain_text("that box’s own console")
     look(majority, "majority-set-aside")
     delete_set_aside_files(minority)
     for page in (minority, majority):
         see_health(page, "health.good")
-        expect(page.locator(".nodes tbody .tag")).to_have_text(["Online"] * 3, timeout=SLOW_MS)
+        open_panel(page, "nodes")
+        states = page.locator(".node-cards h2 + .tag")
+        expect(states).to_have_text(["Online"] * 3, timeout=SLOW_MS)
     second_copy = received_bytes(cut_off) - before
 
     check_with_rclone(household, expected)

@@ -9,6 +9,7 @@ from playwright.sync_api import expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.overview_page import details_of, problem
 from tests.services.system_update.system import DEBIAN, NEW, System
 
 pytestmark = pytest.mark.timeout(600)
@@ -71,8 +72,12 @@ def test_the_owner_sees_the_dates_the_restart_and_the_problems(browser, tmp_path
             page.context.add_cookies([{"name": "gl_lang", "value": "fr", "url": box.url}])
             page.goto(f"{box.url}/#/overview")
             page.reload()
-            for text in ("ont pris fin", "n’ont pas pu être téléchargées", f"noyau {NEW}"):
-                expect(page.locator(".health")).to_contain_text(text)
-            look(page, page.locator(".health"), "system-problems")
+            for sentence, text in (
+                ("Les mises à jour de sécurité de cette box se sont arrêtées", "ont pris fin"),
+                ("n’a terminé aucune mise à jour du système", "n’ont pas pu être téléchargées"),
+                ("n’a pas pu démarrer avec une mise à jour du système", f"noyau {NEW}"),
+            ):
+                expect(details_of(problem(page, sentence))).to_contain_text(text)
+            look(page, page.locator(".problems"), "system-problems")
         finally:
             box.stop()

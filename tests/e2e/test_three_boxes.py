@@ -33,6 +33,7 @@ from tests.e2e.default_boxes import (
     upload_in_browser,
 )
 from tests.e2e.files_page import from_header_menu, header, select, toast
+from tests.e2e.overview_page import problem
 from tests.support.requirements import require_programs
 
 SPARE_NAME = "garage-4.local"
@@ -83,12 +84,12 @@ def add(page: Page, box: Box, location: str, name: str, is_second: bool = False)
 
 
 def remove_lost_node(page: Page, name: str, copies: int) -> None:
-    """Follow the only button of the only banner, and confirm once."""
+    """Follow the only button of the problem, and confirm once."""
     open_panel(page, "overview")
-    banner = page.locator(".health")
-    expect(banner).to_contain_text(f"{name} is offline")
+    offline = problem(page, f"{name} is offline, so check its power and its network.")
+    expect(offline).to_be_visible()
     look(page, f"{name}-offline")
-    banner.get_by_role("link", name=t("offline.gone", n=1)).click()
+    offline.get_by_role("link", name=t("offline.gone", n=1)).click()
     expect(page.get_by_role("heading", name=t("gone.safe"), exact=True)).to_be_visible(
         timeout=SLOW_MS
     )
@@ -102,7 +103,7 @@ def remove_lost_node(page: Page, name: str, copies: int) -> None:
     look(page, f"{name}-confirm")
     press(dialog, "gone.remove", names=name)
     see_closed(dialog)
-    expect(banner).to_contain_text(t("gone.done", n=1, names=name))
+    expect(page.locator(".health")).to_contain_text(t("gone.done", n=1, names=name))
     expect(page.get_by_text(t("gone.add_text"))).to_have_count(int(copies < 3), timeout=SLOW_MS)
     look(page, f"{name}-removed")
     see_health(page, "health.good" if copies > 1 else "health.one_copy")
