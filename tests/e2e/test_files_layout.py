@@ -194,7 +194,10 @@ def test_tiles_are_bare_until_they_are_used_and_grouped_by_day(page, node, famil
     assert [wall.locator("li").count() for wall in page.locator(".wall").all()] == [8, 10]
 
 
-def test_a_pdf_opens_with_one_click(page, node, family):
+def test_a_pdf_opens_with_one_click(watched, node, family):
+    page, seen = watched
+    # The new tab may get as far as Chromium's own viewer, and as asking for an icon.
+    seen.tolerated += ["node: chrome-extension://", "node: chrome://", "/favicon.ico"]
     visit(page, node, family)
     with page.context.expect_event("response", lambda each: "view=pdf" in each.url) as response:
         entry(page, "Christmas menu.pdf").click()

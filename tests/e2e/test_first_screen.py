@@ -5,11 +5,12 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.e2e.backup_pages import SLOW, read_and_confirm_the_sheet, running_box, usb_disk
+from tests.e2e.backup_pages import SLOW, read_and_confirm_the_sheet, running_box
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.conftest import ConsoleNode
 from tests.e2e.files_page import from_header_menu, go_to, menu_items, navigation
+from tests.e2e.overview_page import problem
 from tests.e2e.photos import noisy
 from tests.e2e.wizard_user import Person
 from tests.privileged.host import SimDisk
@@ -114,7 +115,7 @@ def test_a_member_first_sees_their_own_files_and_each_shared_folder(browser, hom
         log_in(page, home)
         go_to(page, "People")
         page.get_by_role("button", name="Add a person").last.click()
-        page.get_by_label("Name").fill(name)
+        page.get_by_label("Name", exact=True).fill(name)
         page.get_by_label("Your password, to confirm").fill(PASSWORD)
         page.get_by_role("button", name="Create").click()
         invitation = page.locator("dialog code").inner_text()
@@ -174,14 +175,18 @@ def test_an_operator_finds_the_rest(browser, home, screen):
         expect(page.get_by_role("button", name="New space")).to_be_visible()
         look(page, f"list-{screen}")
         go_to(page, "Overview")
-        expect(page.locator(".health.warn h2")).to_have_text("Your files need a second copy")
+        expect(page.locator(".health.warn h3")).to_have_text("Not yet")
+        expect(
+            problem(page, "Without a backup, your files are lost if the box’s disk fails.")
+        ).to_be_visible()
         expect(page.get_by_text("recovery kit")).to_have_count(0)
         look(page, f"overview-{screen}")
 
 
 def test_the_first_backup_is_four_clicks_from_power_on(browser, tmp_path):
     (tmp_path / "usb").mkdir()
-    disks = SimDisk("sda", model="Samsung T7"), usb_disk(tmp_path / "usb")
+    empty = SimDisk("sdb", size=10**12 - 10**9, model="WD Elements", contents=tmp_path / "usb")
+    disks = SimDisk("sda", model="Samsung T7"), empty
     with running_box(tmp_path / "box", *disks) as (box, _), opened(browser) as (page, _):
         person = Person(page)
         page.goto(box.url)
@@ -191,18 +196,24 @@ def test_the_first_backup_is_four_clicks_from_power_on(browser, tmp_path):
             person.click(name)
         expect(page.get_by_role("radio", name="WD Elements")).to_be_checked()
         person.type("Password", PASSWORD)
-        person.click("Save")
+        person.click("Format and use")
         assert (person.clicks, person.typed) == (4, 3)
         read_and_confirm_the_sheet(page)
         expect(page.get_by_text("Last successful backup:")).to_be_visible(**SLOW)
         navigation(page).get_by_role("link", name=re.compile(r"^Backed up .* free$")).click()
         # The simulated disks are folders on one file system.
-        expect(page.locator(".health.warn")).to_contain_text("need a second copy", **SLOW)
+        expect(page.locator(".health.warn")).to_have_text("Not yet", **SLOW)
+        expect(problem(page, "The backup is on the same disk as your files")).to_be_visible()
         (backup,) = box.asked("GetBackupStatus")["destinations"]
         places = {backup["destination"]: {"sharesDisk": False}}
         page.route("**/api/backup/places", lambda route: route.fulfill(json=places))
+        current = box.asked("ListClusterTroubles?details=true")
+        warnings = [each for each in current["fileSystemWarnings"] if each["risk"] != "only_backup"]
+        current["fileSystemWarnings"] = warnings
+        page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=current))
         page.reload()
-        expect(page.locator(".health.good")).to_contain_text("a second copy in a backup", **SLOW)
+        expect(page.locator(".health.good")).to_have_text("Everything is working", **SLOW)
+        expect(page.get_by_text("1 copy, and a backup")).to_be_visible()
 
 
 def test_the_files_say_when_there_is_a_problem(browser, home):

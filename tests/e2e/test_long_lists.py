@@ -71,7 +71,8 @@ def test_problems_do_not_wait_for_the_statistics(watched, node):
         "since": "2026-01-01T00:00:00Z",
         "actions": [],
     }
-    current["troubles"] = [trouble | {"detail": {"name": "attic", "path": "/mnt/old"}}]
+    detail = {"name": "attic", "path": "/mnt/old", "reason": "bad sectors"}
+    current["troubles"] = [trouble | {"detail": detail}]
     page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=current))
     page.route(STATISTICS, lambda route: held.append(route))
     page.route("**/api/devices/activity", lambda route: None)
