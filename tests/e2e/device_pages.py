@@ -69,10 +69,10 @@ def check_progress(page, log_in, send_a_file):
     line = page.locator(".device-progress").get_by_role("status")
 
     def check_stays(text):
-        expect(line).to_have_text(text)
+        expect(line).to_contain_text(text)
         for _ in range(2):  # The second request is sent after the first one's answer is shown.
             page.wait_for_event("requestfinished", lambda each: "/devices/progress" in each.url)
-        assert line.inner_text().strip() == text
+        assert line.inner_text().strip().startswith(text)
 
     check_stays(WAITING)
     log_in()

@@ -80,7 +80,7 @@ def test_a_members_phone_from_its_first_day_to_its_loss(page, node):
     page.get_by_role("button", name="Lost device").click()
     expect(dialog).to_contain_text("zoe is also logged out of every other browser")
     look(page, "lost")
-    dialog.get_by_role("button", name="Delete").click()
+    dialog.get_by_role("button", name="End its access").click()
     expect(page.get_by_role("link", name="Connect a device")).to_be_visible()
     assert (zoe.status, node.asked("ListKeys")) == (401, other_keys)
 

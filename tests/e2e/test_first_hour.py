@@ -53,15 +53,16 @@ LABELS = {
     },
 }
 _READ = """() => {
-  const front = [...document.querySelectorAll("dialog[open]")].pop() ?? document.querySelector("main");
-  const shown = [...front.querySelectorAll("input, select, textarea")].filter((each) => each.checkVisibility());
+  const front = document.querySelector("dialog[open]") ?? document.querySelector("main");
+  const shown = [...front.querySelectorAll("input, select, textarea")]
+    .filter((each) => each.checkVisibility());
   const fields = new Set(shown.map((each) => (each.type === "radio" ? each.name : each)));
   const words = front.innerText.match(/\\S*\\p{L}\\S*/gu).length;
   const values = [...document.querySelectorAll(".app-values")];
   values.forEach((each) => (each.hidden = true));
   const names = [...document.querySelectorAll("[title], [aria-label], [placeholder]")]
     .filter((each) => each.checkVisibility())
-    .flatMap((each) => ["title", "aria-label", "placeholder"].map((name) => each.getAttribute(name)));
+    .flatMap((each) => [each.title, each.ariaLabel, each.placeholder]);
   const text = [document.title, document.body.innerText, ...names].join("\\n");
   values.forEach((each) => (each.hidden = false));
   return [fields.size, words, text];
@@ -88,7 +89,7 @@ class Journey:
         fields, words, text = page.evaluate(_READ)
         assert [line for line in text.splitlines() if OPERATOR_WORDS.search(line)] == [], name
         self.screens[name] = Screen(fields, words)
-        print(f"{self.language} {name}: {fields} fields, {words} words")
+        print(f"{self.language} {name}: {fields} fields, {words} words")  # noqa: T201
         check_accessible(page)
         for width in (390, 1280):
             page.set_viewport_size({"width": width, "height": 800})

@@ -1,5 +1,7 @@
 """Tests that Overview shows each problem once, plainly, and that Advanced has the rest."""
 
+import re
+
 from playwright.sync_api import expect
 
 from tests.e2e.browser import check_accessible, check_fits, picture
@@ -29,6 +31,7 @@ def test_a_new_box_says_once_that_it_has_no_backup_and_no_alerts(page, node):
         ["Are my files safe?", "How much room is left?", "Are my devices still sending?"]
     )
     expect(answer(page)).to_have_text("Not yet")
+    expect(page.locator(".problem").first).to_contain_text("Without a backup")
     expect(problem(page, "backup").get_by_role("link")).to_have_text(["Set up a backup"])
     expect(page.locator(".protection dd")).to_have_text(["None", "1 copy"])
     expect(page.locator(".plot")).to_have_count(0)
@@ -57,6 +60,18 @@ def test_a_backup_that_is_late_because_it_fails_is_one_problem(page, node):
     expect(details_of(problem(page, "overdue"))).to_contain_text("/mnt/other")
 
 
+def test_a_backup_whose_last_run_failed_is_not_counted_as_a_copy(page, node):
+    good = {"ageSeconds": 7200, "madeAt": "2027-01-01T10:00:00Z"}
+    server = {"destination": "https://s3.example.org/b", "kind": "s3", "state": "idle"}
+    status = {"lastGood": good, "inNoBackup": [], "destinations": [server | {"lastGood": good}]}
+    page.route("**/v2/GetBackupStatus*", lambda route: route.fulfill(json=status))
+    page.goto(f"{node.url}/#/overview")
+    copies = page.locator(".protection dd").last
+    expect(copies).to_have_text("1 copy, and a backup")
+    status["destinations"][0]["lastError"] = {"message": "The backup is gone"}
+    expect(copies).to_have_text("1 copy")
+
+
 def test_a_problem_has_one_button_and_folds_its_details_away(page, node):
     actions = {"check_cable": None, "replace_disk": "settings/disks"}
     report(page, node, trouble("disk_failed", actions, path="/srv/disk-1", reason="<b>Errno 5</b>"))
@@ -81,5 +96,6 @@ def test_the_charts_and_events_are_under_advanced(page, node):
     page.goto(f"{node.url}/#/advanced")
     page.get_by_role("link", name="Activity").click()
     expect(page.locator(".plot")).to_have_count(3)
+    expect(page.get_by_text(re.compile(r"Objects: 0 .* Buckets: 0\."))).to_be_visible()
     expect(page.get_by_role("heading", name="Recent events")).to_be_visible()
     picture(page, "activity")

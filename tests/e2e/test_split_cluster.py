@@ -169,6 +169,7 @@ def see_the_split_from_the_majority(page: Page) -> None:
     look(page, "majority-nodes")
     open_panel(page, "overview")
     expect(page.get_by_role("main")).not_to_contain_text("Last contact")
+    problem(page, "You can keep this group").get_by_role("button", name="What to do").click()
     follow(page, "This box is gone")
     expect(page.get_by_text("garage-3 is running, but has gone on without")).to_be_visible()
     expect(page.get_by_text("since the split is only there")).to_be_visible(timeout=SLOW_MS)

@@ -203,7 +203,7 @@ def test_a_member_undoes_a_disconnected_device_without_an_alert(page, family):
     look(page, "no-day")
     press(page, "Close")
     press(page, "Lost device")
-    press(page, "Delete")
+    press(page, "End its access")
     page.get_by_text("Disconnected devices", exact=True).click()
     expect(page.get_by_text("Not hers")).to_have_count(0)
     look(page, "disconnected")

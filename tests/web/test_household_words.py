@@ -12,6 +12,7 @@ OPERATOR_WORDS = re.compile(r"\b(node|nœud|bucket|machine)s?\b", re.IGNORECASE)
 # The keys whose texts may have these words, by reason. A * matches the rest of a key.
 ALLOWED_KEYS = {
     "the pages of Advanced": [
+        "contents.totals",
         "invite.button",
         "kit.copies",
         "kit.hint",

@@ -46,6 +46,14 @@ class _LastAdministrator(NotAllowedHere):
     """The change would leave no account that is an administrator."""
 
 
+def _require_free(old: Account | None) -> None:
+    """`old` is the row that has the wanted name."""
+    if old is not None and not old.deleted:
+        raise InvalidArgument(
+            coded("account.exists", "An account named {name} exists.", name=old.name)
+        )
+
+
 class Accounts:
     """All changes to accounts. Each holds on every node when it returns.
 
@@ -102,6 +110,8 @@ class Accounts:
         needed = Feature.EXTENDED_GRANTS if level is Level.EDIT else Feature.ACCOUNTS
         self._features.require_storable(needed)
         self._require_quorum()
+        # The bucket's name usually follows the account's, so its error would hide this one.
+        _require_free(account_row(self._tables.latest(), folded(name)))
 
         def own_row(view: View) -> Account | None:
             """The bucket is deleted and created again if another node claims its host at the same
@@ -124,10 +134,7 @@ class Accounts:
 
     def _new(self, view: View, name: str, settings: dict[str, Any], stamp: int) -> Account:
         old = account_row(view, folded(name))
-        if old is not None and not old.deleted:
-            raise InvalidArgument(
-                coded("account.exists", "An account named {name} exists.", name=old.name)
-            )
+        _require_free(old)
         if len(self._catalog.accounts()) >= ACCOUNTS_MAX:
             raise InvalidArgument(
                 coded("account.too_many", "A cluster can have {n} accounts.", n=ACCOUNTS_MAX)

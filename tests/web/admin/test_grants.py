@@ -223,3 +223,9 @@ async def test_a_space_that_loses_its_host_name_leaves_no_account(family, monkey
     await family.lone.refused("CreateAccount", person)
     assert [each.name for each in context.catalog.accounts()] == ["ann", "bob"]
     assert len(context.catalog.buckets()) == 2
+
+
+async def test_adding_a_person_twice_names_the_person_and_not_the_space(family):
+    person = {"name": "bob", "space": {"globalAlias": "bob-private"}}
+    await family.do("CreateAccount", person)
+    assert "An account named bob exists." in str(await family.lone.refused("CreateAccount", person))

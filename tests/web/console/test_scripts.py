@@ -18,6 +18,7 @@ import pytest
 
 import garage_lite
 from garage_lite.web.console.state.static_files import static_files
+from garage_lite.web.i18n import texts
 
 STATIC = Path(garage_lite.__file__).parent / "web" / "console" / "static"
 
@@ -94,6 +95,13 @@ def modules() -> dict[str, str]:
 
 def test_imports_resolve_and_have_no_cycle(modules: dict[str, str]) -> None:
     assert problems(modules) == []
+
+
+def test_every_text_that_a_script_names_exists(modules: dict[str, str]) -> None:
+    known = {re.sub(r"\.other$", "", key) for key in texts("en")}
+    own = [source for name, source in modules.items() if not name.startswith("vendor/")]
+    named = {key for source in own for key in re.findall(r'\bt\("([^"]+)"[,)]', source)}
+    assert len(named) > 1000 and named - known == set()
 
 
 def test_the_files_and_the_wizard_use_no_deferred_text(modules: dict[str, str]) -> None:

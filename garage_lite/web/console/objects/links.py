@@ -2,6 +2,8 @@
 
 POST   /api/objects/<bucket>/links?key=   {"seconds", "kind", "password", "limitBytes"}: the new
                                           link, or null if only a presigned URL is possible
+GET    /api/objects/<bucket>/links/devices?key=   the devices' folders inside a folder, whose
+                                          files a link to it would show
 GET    /api/links[?bucket=<id>]           the valid links
 DELETE /api/links/<id>
 """
@@ -17,6 +19,7 @@ from aiohttp import web
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import PRESIGN_SECONDS_MAX, SHARE_LINK_SECONDS_MAX
+from garage_lite.core.model.access.identity import Identity
 from garage_lite.core.model.access.settings import Block, blocks
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.files.principal import Principal
@@ -34,6 +37,7 @@ from garage_lite.core.store.share_links import (
     token_text,
     valid_links,
 )
+from garage_lite.core.tasks import yielding
 from garage_lite.core.wire.features import Feature
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.audit import bucket_name
@@ -124,6 +128,21 @@ async def _password_hash(ctx: RequestContext, typed: object) -> str:
     return await ctx.node.s3.links.hasher.make(password_bytes(typed))
 
 
+async def list_device_folders(ctx: RequestContext) -> web.StreamResponse:
+    """A device keeps adding files, and its owner may not think of that when sharing what is above.
+
+    The user must be able to list everything in the folder, and so learns no new name.
+    """
+    files, shared = await requested_files(ctx), folder_from(ctx.request.query.get("key", ""))
+    files.require_walk(shared)
+    found = set[bytes]()
+    async for key in yielding(ctx.node.admin.catalog.access_keys(), 20):
+        if key.is_device:
+            found.update(folder.encode() for folder in Identity(key, None).folders(files.bucket))
+    inside = [folder for folder in sorted(found) if folder.startswith(shared) and folder != shared]
+    return as_json([each[len(shared) :].decode() for each in inside])
+
+
 async def list_links(ctx: RequestContext) -> web.StreamResponse:
     """List the links. `hasFile` is null for a folder, or if too few nodes respond to tell."""
     admin, wanted = ctx.node.admin, ctx.request.query.get("bucket")
@@ -194,6 +213,12 @@ def _link_json(ctx: RequestContext, link: ShareLink, endpoints: list[Endpoint]) 
 
 ROUTES: Final = (
     Route("POST", "/api/objects/{bucket}/links", object_handler(create_link), AccessLevel.MEMBER),
+    Route(
+        "GET",
+        "/api/objects/{bucket}/links/devices",
+        object_handler(list_device_folders),
+        AccessLevel.MEMBER,
+    ),
     Route("GET", "/api/links", list_links, AccessLevel.MEMBER),
     Route("DELETE", "/api/links/{link}", revoke_link, AccessLevel.MEMBER),
 )

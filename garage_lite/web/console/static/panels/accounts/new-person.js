@@ -59,6 +59,7 @@ export function NewPerson({ close, done }) {
     hint=${t(hasBin ? "person.shared_hint" : "person.shared_no_bin")} />`;
   const access = html`<fieldset class="stack tight"><legend>${t("person.sees")}</legend>
     ${check("hasSpace", hasSpace, setHasSpace, "person.private")}${shared.map(sharedSpace)}
+    ${data?.hasMore && html`<p class="hint">${t("person.more_spaces")}</p>`}
     <${ErrorNotice} error=${error} /></fieldset>`;
   return html`<${FormDialog} title=${t("people.create")} action=${t("create")} close=${close} submit=${submit}>
     <${Field} label=${t("welcome.name")} hint=${t("people.name_hint")} name="person" required autofocus

@@ -3,8 +3,9 @@ import { onNode, read, request, useQuery } from "../../api.js";
 import { alertText, keyOf, mainPart } from "../../parts/health.js";
 import { Plot } from "../../parts/plot.js";
 import { QueryResult } from "../../parts/status.js";
-import { dateTime, number, rate, serverText, t } from "../../texts.js";
+import { bytes, dateTime, number, rate, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
+import { fetchStatistics } from "../overview/room.js";
 
 const SPANS = ["hour", "day", "month"];
 const EVENTS_MAX = 8;
@@ -14,9 +15,21 @@ export function Activity() {
   const workers = useQuery(() => onNode("self", "ListWorkers", { busyOnly: true }), [], SECONDS);
   const events = useQuery(() => read("ListClusterEvents", { details: true }), [], SECONDS);
   const hasWorkers = workers.error || workers.data?.length > 0;
-  return html`<${Traffic} />
+  return html`<${Totals} /><${Traffic} />
     ${hasWorkers && html`<${QueryResult} result=${workers}>${(data) => html`<${Workers} workers=${data} />`}<//>`}
     <${QueryResult} result=${events}>${(data) => html`<${Events} events=${data} />`}<//>`;
+}
+
+/** Without a quorum, there are no totals. */
+function Totals() {
+  const text = ({ totalObjectCount, totalObjectBytes, bucketCount }) =>
+    t("contents.totals", {
+      objects: totalObjectCount,
+      size: bytes(totalObjectBytes),
+      buckets: bucketCount,
+    });
+  const result = useQuery(fetchStatistics, [], SECONDS);
+  return html`<${QueryResult} result=${result}>${(data) => data && html`<p>${text(data)}</p>`}<//>`;
 }
 
 /** Show this node's traffic, from its in-memory history. */

@@ -1,10 +1,11 @@
 // The share dialog: makes a link to download a file or a folder or to collect files, or gives people
 // access to a folder.
-import { change, request } from "../../api.js";
+import { change, request, useQuery } from "../../api.js";
 import { Address } from "../../parts/address.js";
+import { Copyable } from "../../parts/copy.js";
 import { Dialog, Field, Form, VERBATIM } from "../../parts/dialog.js";
 import { Qr } from "../../parts/qr.js";
-import { Notice } from "../../parts/status.js";
+import { ErrorNotice, Notice } from "../../parts/status.js";
 import { to } from "../../router.js";
 import { dateTime, sanitizeName, t } from "../../texts.js";
 import { mayWrite, user } from "../../user.js";
@@ -15,6 +16,7 @@ import { titleOf } from "./name.js";
 
 const HOURS = [1, 24, 168, 720, 8760];
 const DEFAULT_HOURS = 168;
+const NAMES_MAX = 5;
 
 /** Return a share link, or a presigned URL while a node is too old to serve share links. */
 const linkTo = async (bucket, key, body) =>
@@ -46,10 +48,10 @@ export function ShareDialog({ bucket, object, close }) {
 /** A link without an `id` is a presigned URL. */
 function NewLink({ link, bucket, name, close }) {
   const isHomeOnly = [link, ...link.others].every(({ reach }) => reach === "home");
+  const atHome = html`<${Copyable} text=${link.url} label=${t("sharing.link")} /><${HomeOnly} close=${close} />`;
   const manage = html`<a href=${to("buckets", "links")} onClick=${close}>${t("links.manage")}</a>`;
   return html`<div class="share stack">
-    <${Address} of=${link} label=${t("sharing.link")} />
-    ${isHomeOnly && html`<${HomeOnly} close=${close} />`}
+    ${isHomeOnly ? atHome : html`<${Address} of=${link} label=${t("sharing.link")} />`}
     <p>${t("sharing.until", { when: dateTime(link.until) })} ${link.id && manage}</p>
     ${link.kind === "folder" && html`<${MissingThumbnails} bucket=${bucket} folder=${name} />`}
     ${
@@ -67,6 +69,19 @@ function HomeOnly({ close }) {
   return html`<${Notice} kind="warn">${t("sharing.home_only")} ${remedy}<//>`;
 }
 
+/** Warn that sharing a folder also shares what devices send into it, now and later. */
+function DeviceFolders({ bucket, folder }) {
+  const path = `/api/objects/${bucket.id}/links/devices`;
+  const { data: folders = [], error } = useQuery(
+    () => request(path, { query: { key: folder } }),
+    [path, folder],
+  );
+  if (!folders.length) return html`<${ErrorNotice} error=${error} />`;
+  const names = folders.slice(0, NAMES_MAX).map((each) => sanitizeName(each.slice(0, -1)));
+  if (folders.length > NAMES_MAX) names.push("…");
+  return html`<${Notice} kind="warn">${t("sharing.has_devices", { names: names.join(", ") })}<//>`;
+}
+
 function Purposes({ bucket, name, make, close }) {
   const offered = /(^|\/)$/.test(name)
     ? ["folder", user.administrator && "people", mayWrite(bucket, name) && "upload"].filter(Boolean)
@@ -78,6 +93,7 @@ function Purposes({ bucket, name, make, close }) {
     ${offered.map(button)}</div>`;
   return html`
     ${offered.length > 1 && choice()}
+    ${["folder", "people"].includes(kind) && html`<${DeviceFolders} bucket=${bucket} folder=${name} />`}
     ${
       kind === "people"
         ? html`<${FolderPeople} bucket=${bucket} folder=${name} close=${close} />`

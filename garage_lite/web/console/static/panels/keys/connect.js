@@ -5,7 +5,7 @@ import { MoreOptions } from "../../parts/folded.js";
 import { Choice } from "../../parts/list.js";
 import { Options } from "../../parts/options.js";
 import { ErrorNotice, Notice } from "../../parts/status.js";
-import { go } from "../../router.js";
+import { go, to } from "../../router.js";
 import { sanitizeName, t } from "../../texts.js";
 import { user } from "../../user.js";
 import { html, useState } from "../../view.js";
@@ -66,6 +66,7 @@ export function Connect() {
     <${Field} label=${t("keys.name")} name="name" required autocomplete="off"
       hint=${kind && place && nameHint(isDrive, place)} />
     ${kind && !hasBin && html`<${Notice} kind="warn">${t(isDrive ? "drives.no_bin" : "devices.no_bin_warning")}<//>`}
+    ${kind && !isDrive && html`<${LinkWarning} place=${place} />`}
     <${MoreOptions} isOpen=${showsOptions} setOpen=${setShowsOptions}>
       <${Choice} label=${t(isDrive ? "drives.place" : "devices.place")} name="place"
         options=${places.map(placeOption)} value=${place} setValue=${setPlace} />
@@ -78,6 +79,17 @@ function nameHint(isDrive, path) {
   if (path === EVERYWHERE) return t("drives.opens_all");
   const place = sanitizeName(path.replace(/\/$/, ""));
   return t(isDrive ? "drives.opens" : "devices.gets_folder", { place });
+}
+
+/** Warn if a share link would show the new folder to its visitors. */
+function LinkWarning({ place }) {
+  const { data: links = [], error } = useQuery(() => request("/api/links"), []);
+  const isShown = links.some(
+    ({ kind, bucket, file }) => kind === "folder" && place.startsWith(`${bucket}/${file}`),
+  );
+  if (!isShown) return html`<${ErrorNotice} error=${error} />`;
+  const manage = html`<a href=${to("buckets", "links")}>${t("links.manage")}</a>`;
+  return html`<${Notice} kind="warn" action=${manage}>${t("devices.under_link")}<//>`;
 }
 
 /** An administrator who has added people can connect their devices. */

@@ -92,7 +92,8 @@ function EndDialog({ accessKey: { accessKeyId: id, name, account }, ending, clos
     toast(t("key.deleted"));
     go("keys");
   };
-  return html`<${FormDialog} title=${t(`key.${ending}_sure`, { name })} action=${t("delete")} danger
+  const action = t(ending === "lost" ? "key.lost_action" : "delete");
+  return html`<${FormDialog} title=${t(`key.${ending}_sure`, { name })} action=${action} danger
       close=${close} submit=${submit}>
     <p>${t(`key.${ending}_hint`, { name: account ?? "admin" })}</p>
     <p>${t("undo.stays_possible")}</p>

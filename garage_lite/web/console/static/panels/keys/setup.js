@@ -139,10 +139,12 @@ function Progress({ accessKey }) {
   const { data: { step } = last.current, error } = useQuery(ask, [], PROGRESS_SECONDS);
   const place = onlyPlace(accessKey);
   const folder = place && to("buckets", place.bucketId, "files", { at: place.prefix });
+  // A request for another folder is refused, but counts as a connection.
+  const mayBeRefused = step === "connected" && !isDrive(accessKey);
   const isSent = step === "sent";
   return html`<div class="device-progress notice ${step === "waiting" ? "" : "good"}">
       <p class="row" role="status"><${Icon} name=${step === "waiting" ? "history" : "good"} />
-        <span class="grow">${t(`steps.${step}`)}</span></p>
+        <span class="grow">${t(`steps.${step}`)} ${mayBeRefused && t("steps.check_folder")}</span></p>
       <div class="row">${isSent && folder && html`<a href=${folder}>${t("steps.open_folder")}</a>`}
         <a class="button ${isSent ? "primary" : ""}" href=${to("keys")}>${t("done")}</a></div></div>
     <${ErrorNotice} error=${error} />`;

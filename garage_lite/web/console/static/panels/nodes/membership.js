@@ -88,7 +88,8 @@ function Choices({ membership, reload, joined }) {
     ${choices.includes("go_on_alone") && card("go_on_alone", t(aloneHint))}
     ${choices.includes("set_up_again") && isAppliance && html`<${SetUpAgain} key="again" />`}`;
   // A join may never end, so the choices stay within reach.
-  const folded = html`<details><summary>${t("membership.other_choices")}</summary><div class="stack">${cards}</div></details>`;
+  const folded = html`<details><summary>${t("membership.other_choices")}</summary>
+    <div class="stack">${cards}</div></details>`;
   return html`
     ${isJoining && choices.length > 0 ? folded : cards}
     ${

@@ -5,7 +5,9 @@
 //   link      {text, href}: its button
 //   details   the paragraphs that are folded away
 //   trouble   an entry of ListClusterTroubles, which brings its own remedies
-//   isAdvice  the files are no less safe for it today
+//   isAdvice  it does not change the answer to whether the files are safe
+//   isChoice  none of the trouble's remedies is recommended
+//   isWork    the box is working on it, and there is nothing to do
 import { isMissed, isUnsettled, nodeName } from "../../cluster.js";
 import { alertText, FileSystemLink, fileSystemText, keyOf, RelayLink } from "../../parts/health.js";
 import { to } from "../../router.js";
@@ -31,7 +33,8 @@ export function problemsOf(facts) {
     ...warnings(facts),
     ...(isSettled ? [filesOnCard(facts), backupGap(facts), leftOut(facts), ...advice(facts)] : []),
   ];
-  return all.filter(Boolean);
+  // Advice comes last. Otherwise the order is kept.
+  return all.filter(Boolean).sort((a, b) => Boolean(a.isAdvice) - Boolean(b.isAdvice));
 }
 
 /** Return a plain sentence. A box on its own is "this box", whatever its host name. */
@@ -88,6 +91,8 @@ function isRepeated(trouble, { current, nodes, unusedDisk }) {
   return isOfOfflineNode || isInAnswer || isLateForFailing || isOwnCard;
 }
 
+const splitChoice = () => ({ sentence: t("problem.split_choice"), isChoice: true });
+
 function troubles(facts) {
   const { current, membership } = facts;
   // A console shows only what its own node has set aside.
@@ -100,6 +105,8 @@ function troubles(facts) {
       key: keyOf(trouble),
       sentence: troubleSentence(trouble, facts),
       trouble: isElsewhere(trouble) ? { ...trouble, actions: elsewhere } : trouble,
+      // The answer says that the boxes have split, and only the remedies are left to offer.
+      ...(trouble.kind === "cluster_split" && membership.state === "split" && splitChoice()),
     }));
 }
 
@@ -148,6 +155,7 @@ function notices(facts) {
         link: name === "no_layout" && pageLink("nodes"),
         details: hasPlainText && [noticeText(notice)],
         isAdvice: !needsOwner,
+        isWork: !needsOwner,
       };
     });
 }

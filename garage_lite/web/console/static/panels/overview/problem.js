@@ -36,10 +36,11 @@ const Link = ({ text, href }) => html`<a class="button small" href=${href}>${tex
  * The button is a link if the problem or its recommended remedy has a page. Otherwise it opens the
  * details, so that nobody dismisses a warning or accepts a loss without the explanation.
  */
-export function Problem({ problem: { sentence, link, details, trouble, isAdvice }, reload }) {
+export function Problem({ problem, reload }) {
+  const { sentence, link, details, trouble, isAdvice, isChoice, isWork } = problem;
   const [isOpen, setOpen] = useState(false);
   const paragraphs = (details || []).filter(Boolean);
-  const [recommended] = trouble?.actions ?? [];
+  const [recommended] = trouble && !isChoice ? trouble.actions : [];
   const shownLink = link || (recommended?.page && linkOf(recommended, trouble.detail));
   const hasDetails = Boolean(trouble) || paragraphs.length > 0;
   const opener = html`<button class="button small" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
@@ -50,7 +51,7 @@ export function Problem({ problem: { sentence, link, details, trouble, isAdvice 
       ${trouble && html`<${TroubleDetails} trouble=${trouble} isOpen=${isOpen} reload=${reload} />`}</div></details>`;
   return html`<article class="problem ${isAdvice ? "advice" : ""}">
     <${Icon} name=${isAdvice ? "info" : "warn"} /><p>${sentence}</p>
-    ${shownLink ? html`<${Link} ...${shownLink} />` : hasDetails && !isAdvice && opener}
+    ${shownLink ? html`<${Link} ...${shownLink} />` : hasDetails && !isWork && opener}
     ${hasDetails && folded}</article>`;
 }
 

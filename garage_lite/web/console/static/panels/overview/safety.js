@@ -63,13 +63,17 @@ export function Safety({ facts, reload }) {
     ${!mustChoose && facts.health.partitions > 0 && html`<${Protection} ...${facts} />`}</section>`;
 }
 
+/** A destination whose last run failed may have lost its backup, so it does not count as a copy. */
+const withoutFailed = (status) =>
+  status && { ...status, destinations: status.destinations.filter(({ lastError }) => !lastError) };
+
 function Protection({ backups, backupError, places, current, isStale }) {
   const lastBackups = backups && html`<${LastBackups} status=${backups} places=${places} />`;
   const error = backupError && !isStale && html`<${ErrorNotice} error=${backupError} />`;
   return html`<dl class="grid protection">
     <div><dt>${t("safety.last_backup")}</dt><dd class="stack tight">${error || lastBackups}</dd></div>
     <div><dt>${t("safety.copies")}</dt>
-      <dd><${Copies} current=${current} isBackedUp=${hasBackup(backups, places)} /></dd></div></dl>`;
+      <dd><${Copies} current=${current} isBackedUp=${hasBackup(withoutFailed(backups), places)} /></dd></div></dl>`;
 }
 
 const ageText = ({ ageSeconds }) =>
@@ -83,7 +87,9 @@ function LastBackups({ status: { destinations, lastGood }, places }) {
       ? html`<strong title=${dateTime(good.madeAt)}>${ageText(good)}</strong>`
       : html`<strong>${t("safety.none")}</strong>`;
   if (!destinations.length) return html`<p>${made(lastGood)}</p>`;
-  return destinations.map(
+  const age = (destination) => destination.lastGood?.ageSeconds ?? Number.MAX_SAFE_INTEGER;
+  const newestFirst = [...destinations].sort((a, b) => age(a) - age(b));
+  return newestFirst.map(
     (each) => html`<div key=${each.destination}>
       <p>${made(each.lastGood)}${" "}
         ${each.state === "paused" && html`<${Tag} kind="warn">${t("backup.paused")}<//>`}</p>

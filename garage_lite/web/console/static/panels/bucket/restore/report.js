@@ -11,6 +11,7 @@ import { Report, Tally, withZone } from "../bucket-job.js";
 import { cancel, isRunning } from "./sources.js";
 
 const EXAMPLES = 3;
+const LEAD_EXAMPLES = 10;
 
 export const folderOf = ({ prefix }) => prefix.replace(/[^/]*$/, "");
 
@@ -80,8 +81,9 @@ export function RestoreReport({ job, sources, close }) {
     ${t(isPaused ? "destination.resume" : "destination.pause")}<//>`;
   const tally = (text, counted) =>
     counted?.objects > 0 && html`<${Tally} text=${text} tally=${counted} shown=${EXAMPLES} />`;
-  const restored = tally(preview ? "rewind.to_restore" : "rewind.restored", job.restored);
-  const lead = html`<div class="restore-lead">${restored}</div>`;
+  const restored = html`<${Tally} text=${preview ? "rewind.to_restore" : "rewind.restored"} tally=${job.restored}
+    shown=${LEAD_EXAMPLES} />`;
+  const lead = job.restored?.objects > 0 && html`<div class="restore-lead">${restored}</div>`;
   const at = folderOf(job) + (newFolder ? `${newFolder}/` : "");
   const link = html`<a href=${to("buckets", job.bucketId, "files", { at })} onClick=${close}>${t("rewind.open")}</a>`;
   return html`<${Report} job=${job} lead=${lead} isIncomplete=${leavesOut(job)}

@@ -170,7 +170,7 @@ export function AddDialog({ close, added, suggested }) {
       ${chosen !== SERVER && encryption}${buckets.field}
       ${chosen !== SERVER && html`<${RotateWithField} />`}<${IntervalField} /><//>
     ${chosen !== SERVER && !encrypt && html`<${Notice} kind="warn">${t("backup.private")}<//>`}
-    <${Password} autofocus=${false} />${forceField}`;
+    <${Password} label=${t("people.own_password")} autofocus=${false} />${forceField}`;
   return html`<${FormDialog} title=${t("destination.where")} action=${t(disk ? "backup.format" : "save")}
       danger=${disk?.state === "full"} close=${close} submit=${submit}>
     <${QueryResult} result=${result}>${() => null}<//>${(result.data || result.error) && fields}<//>`;
