@@ -179,7 +179,7 @@ def join(host, guest, node_key=None):
 NOTHING_WRONG = r"Nothing is wrong\.\n"
 AT_MOST_A_PAUSE = (
     rf"{NOTHING_WRONG}|Living copies: at least 3 of 3\. Reading works, writing works\."
-    r"(\s+Lifecycle rules on .* its clock jumped ahead\.\s+- Check the node.s date.*)+\s*"
+    r"(\s+Lifecycle rules on .* its clock jumped ahead\.\s+- Check the box.s date.*)+\s*"
 )
 """The test's own jumps of the clock pause the lifecycle rules for a day."""
 
