@@ -341,7 +341,7 @@ def check_share_links(cluster):
         console("DELETE", f"/api/links/{early['id']}")
         assert download(early["url"]) == [404] * 3
     else:
-        with pytest.raises(AssertionError, match="Finish updating every node"):
+        with pytest.raises(AssertionError, match="Finish updating every box"):
             console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
     old_tree = last.tree
     presigned = console("POST", f"{at}/share?key=letter", hour)["url"]
