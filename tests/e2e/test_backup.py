@@ -90,11 +90,11 @@ def damage_and_unplug(page, box, machine):
     expect(page.get_by_text("The verification failed")).to_be_visible(**SLOW)
     disk = machine.unplug("sdb")
     press(page, "Back up now")
-    expect(page.get_by_text("Connect and mount its disk")).to_be_visible(**SLOW)
+    expect(page.get_by_text("is missing or empty. Connect its disk")).to_be_visible(**SLOW)
     look(page, "backup-failed")
     assert not list((box.directory / "srv").iterdir())
     machine.plug(disk)  # The node notices this, and its run repairs the damage.
-    expect(page.get_by_text("Connect and mount its disk")).to_be_hidden(**SLOW)
+    expect(page.get_by_text("is missing or empty. Connect its disk")).to_be_hidden(**SLOW)
     from_menu(page, "Verify the backup")
     expect(page.get_by_text("Every file in the backup was intact")).to_be_visible(**SLOW)
     expect(page.get_by_text("The last check of the whole backup ended")).to_be_visible()

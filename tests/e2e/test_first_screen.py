@@ -195,7 +195,7 @@ def test_the_first_backup_is_four_clicks_from_power_on(browser, tmp_path):
         for name in ("Start", "Next", "Set up a backup"):
             person.click(name)
         expect(page.get_by_role("radio", name="WD Elements")).to_be_checked()
-        person.type("Password", PASSWORD)
+        person.type("Your password, to confirm", PASSWORD)
         person.click("Format and use")
         assert (person.clicks, person.typed) == (4, 3)
         read_and_confirm_the_sheet(page)

@@ -82,7 +82,7 @@ def test_from_an_empty_box_to_shared_photos(stack, tmp_path, families, groups, a
     page.get_by_role("button", name="Share").first.click()
     dialog = page.get_by_role("dialog")
     press(dialog, "sharing.make")
-    expect(dialog.get_by_text(t("key.reach_home"))).to_be_visible()
+    expect(dialog.get_by_text(t("sharing.home_only"))).to_be_visible()
     url = dialog.locator("code").inner_text()
     assert url.startswith(f"http://{NAME}:3900/_s/")
 

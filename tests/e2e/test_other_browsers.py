@@ -108,6 +108,7 @@ def tidy_up(user):
 def back_up_and_restore(user, box):
     visit(user, f"{box.url}/#/settings/backups")
     user.press("Set up backups")
+    user.click(f"{DIALOG}//label[contains(., 'WD Elements')]")
     confirm(user, password=PASSWORD)
     passphrase = user.call(user.find(f"{DIALOG}//dd[@class='passphrase']") + "/text")
     confirm(user)

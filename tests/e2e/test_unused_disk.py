@@ -118,7 +118,7 @@ def test_a_disk_that_has_files_or_is_failing_is_never_preselected(page, running,
         expect(page.get_by_role("radio", name="Unfit")).to_be_enabled()
         assert page.locator("[name=place]:checked").count() == 0
         schedule(page)
-        expect(page.get_by_role("radio", name="Unfit")).to_be_focused()
+        expect(page.get_by_role("alert")).to_have_text("Choose where the backups should go.")
     warning = page.get_by_role("radio", name="About to fail")
     expect(warning).to_have_count(1 if kind == "failing" else 0)
     look(page, f"unfit-disk-{kind}", page.locator("dialog"))

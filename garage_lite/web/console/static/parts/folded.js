@@ -8,8 +8,7 @@ import { html, useState } from "../view.js";
  */
 export function MoreOptions({ isOpen, setOpen, children }) {
   // The browser can report an invalid field only if it is visible, so this can't wait for a render.
-  // A radio button in here belongs to a group that begins outside, and is reported there.
-  const reveal = ({ currentTarget, target }) => (currentTarget.open ||= target.type !== "radio");
+  const reveal = ({ currentTarget }) => (currentTarget.open = true);
   return html`<details class="more" open=${isOpen} onInvalidCapture=${reveal}
       onToggle=${({ currentTarget }) => setOpen?.(currentTarget.open)}>
     <summary>${t("more.options")}</summary><div class="stack">${children}</div></details>`;

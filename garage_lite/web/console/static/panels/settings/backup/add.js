@@ -75,7 +75,7 @@ function defaultDisk(disks, suggested) {
 
 function Place({ id, title, text, tag, disabled, chosen, choose }) {
   return html`<label class="choice">
-    <input type="radio" name="place" required checked=${id === chosen} disabled=${disabled}
+    <input type="radio" name="place" checked=${id === chosen} disabled=${disabled}
       onChange=${() => choose(id)} />
     <span><strong>${title}</strong><span class="hint">${text}</span>${tag && html`<br />${tag}`}</span></label>`;
 }
@@ -128,6 +128,8 @@ export function AddDialog({ close, added, suggested }) {
   const disk = disks.find(({ id }) => id === chosen);
   const hasDisk = disks.length > 0 || volumes.some((each) => !obstacleOf(each));
   const submit = async (form) => {
+    // Some of the choices are folded away, where the browser can't report a missing one.
+    if (!chosen) throw new Error(t("destination.choose"));
     const { interval, allowSameDisk, force, ...typed } = form;
     const options = { encrypt, force: Boolean(force), intervalSeconds: Number(interval) };
     const body = {
