@@ -152,9 +152,11 @@ def add_person_and_phone(user):
     user.see("My files")
     user.press("Devices")
     user.press("Connect a device")
-    user.find(f"{DIALOG}//select[@name='place']/option")
+    user.click(f"{DIALOG}//label[contains(., 'iPhone')]")
+    user.see("It gets a folder of this name")
     confirm(user, name="Phone")
-    user.see("QR code for a phone")
+    user.see("Install PhotoSync")
+    user.find("//*[@aria-label='QR code of the values']")
 
 
 @pytest.mark.parametrize("name", ["firefox", "webkit"])

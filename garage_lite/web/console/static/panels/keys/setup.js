@@ -96,7 +96,7 @@ function AppSteps({ setup, address, valuesAt }) {
   const [before, after] = STEPS[setup];
   const step = (name) => html`<li key=${name}>${t(`steps.${name}`)}</li>`;
   return html`<section class="card device-setup">
-    <figure class="stack tight"><${Qr} text=${asText(values)} />
+    <figure class="stack tight"><${Qr} text=${asText(values)} label=${t("steps.qr_label")} />
       <figcaption class="hint">${t("steps.qr")}</figcaption></figure>
     <ol class="stack">${before.slice(0, -1).map(step)}
       <li><div class="stack">${t(`steps.${before.at(-1)}`)}<${Values} values=${values} />${reachNote}</div></li>
