@@ -22,6 +22,7 @@ ALLOWED_KEYS = {
         "nodes.leave_hint",
         "nodes.relayed",
         "pages.nodes",
+        "reach.*",
         "role.*",
         "shell.nodes",
         "staged.*",

@@ -105,7 +105,7 @@ REFUSED = {
     *("/api/backup/places", "/api/box/report", "/api/endpoints/applications", "/api/update"),
     *("/api/jobs", "/api/jobs/{job}", "/api/pairing/newcomer", "/api/drives/address"),
     *(f"/api/objects/{{bucket}}/{each}" for each in ("content", "thumbnail", "versions")),
-    "/api/objects/{bucket}/uploads/{upload}",
+    *("/api/objects/{bucket}/uploads/{upload}", "/api/devices/progress"),
     *("BrowseBackup", "GetBackupStatus", "ListBackupGenerations", "backup status"),
     *("GetBlockInfo", "GetCurrentAdminTokenInfo", "GetImport", "GetWorkerInfo", "InspectObject"),
     *("GetDynamicDns", "GetHttpsStatus", "ListClusterInvitations", "ListFriends"),
