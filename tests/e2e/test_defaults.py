@@ -146,6 +146,7 @@ def fill_the_disk(home, disk):
     home.follow_remedies("full-disk", "A disk of this box is full.", usage, "#/buckets/space")
     assert home.usage("files")["oldVersions"] == 40, "nothing was chosen, so nothing is gone"
     page.goto(f"{home.box.url}/#/buckets/space")
+    expect(page.get_by_role("heading", level=1)).to_have_text("Space used")
     wait(page)
     look(page, "space")
     page.get_by_role("button", name="Free space").first.click()
