@@ -102,11 +102,10 @@ UPLOAD_BATCH_BLOCKS: Final = 4
 UPLOAD_BATCH_BYTES: Final = 4 * MIB
 """Maximum size of the blocks that a single node hashes and stores together. They are part of
 `MEMORY_BODY_BUFFERS`, of which one upload with three batches in flight uses 12 MiB."""
-UPLOAD_STAGED_BYTES: Final = 16 * MIB
 UPLOAD_STAGED_BLOCKS: Final = 64
-"""A single node syncs an upload and commits its rows once it has appended this many bytes or
-blocks. Only the rows are in memory meanwhile, less than 1 KiB for each block."""
-REPLICA_STAGED_BYTES: Final = 2 * UPLOAD_STAGED_BYTES
+"""An upload is synced and its rows are committed once this many blocks have been appended. A sync
+costs a spinning disk four seeks, which is the time of six blocks. Only the rows are in memory
+meanwhile, less than 1 KiB for each block."""
 REPLICA_STAGED_BLOCKS: Final = 64
 """What a replica stages for all uploads together before it syncs without being asked."""
 SHARED_PUTS_MAX: Final = 32

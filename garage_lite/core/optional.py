@@ -50,6 +50,8 @@ _LINUX_CLOCK_BOOTTIME: Final = 7
 _LINUX_FADV_DONTNEED: Final = 4
 _PUNCH_HOLE: Final = 0x02 | 0x01
 """FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE"""
+_SYNC_FILE_RANGE_WAIT_BEFORE: Final = 1
+_SYNC_FILE_RANGE_WRITE: Final = 2
 _OPENAT2: Final = 437
 """The number of the system call, on all supported architectures."""
 _AT_FDCWD: Final = -100
@@ -299,6 +301,41 @@ def _has_fdatasync() -> bool:
     return True
 
 
+def _sync_file_range(descriptor: int, offset: int, length: int, flags: int) -> None:
+    span = (("int64_t", offset), ("int64_t", length))
+    _call_c("sync_file_range", ("int", descriptor), *span, ("int", flags))
+
+
+@cache
+def _has_sync_file_range() -> bool:
+    """Ask about a descriptor that does not exist. As in `sync_data`, the error of a real file could
+    be a lost write, which the kernel reports only once."""
+    try:
+        _sync_file_range(_NO_DESCRIPTOR, 0, 0, 0)
+    except OSError as error:
+        return not _is_unavailable(error)
+    return True
+
+
+def start_writeback(descriptor: int, offset: int, length: int) -> None:
+    """Begin to write a range's dirty pages. Without sync_file_range, dropping them from the page
+    cache has that effect too."""
+    if _has_sync_file_range():
+        _sync_file_range(descriptor, offset, length, _SYNC_FILE_RANGE_WRITE)
+    else:
+        drop_cached_pages(descriptor, offset, length)
+
+
+def wait_for_writeback(descriptor: int, offset: int, length: int) -> None:
+    """Wait for a range's pages that are being written. Without sync_file_range, return at once."""
+    try:
+        if _has_sync_file_range():
+            _sync_file_range(descriptor, offset, length, _SYNC_FILE_RANGE_WAIT_BEFORE)
+    except OSError as error:
+        if error.errno != errno.ENOSYS:  # A sandbox may have the call without this flag.
+            raise
+
+
 def sync_file_system(descriptor: int) -> None:
     """Sync the file system that holds a file. Without syncfs, sync all file systems."""
     try:
@@ -411,6 +448,14 @@ def usable_cores() -> int:
         return len(os.sched_getaffinity(0))
     except (AttributeError, OSError):
         return os.cpu_count() or 1
+
+
+def physical_memory_bytes() -> int:
+    """Return the size of the machine's memory, or 0 if the system does not tell it."""
+    try:
+        return max(os.sysconf("SC_PHYS_PAGES"), 0) * os.sysconf("SC_PAGE_SIZE")
+    except (AttributeError, OSError, ValueError):
+        return 0
 
 
 def lower_priority(steps: int) -> None:

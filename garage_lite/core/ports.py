@@ -76,6 +76,16 @@ class File(Protocol):
         """Make the content and size durable (fdatasync)."""
         ...
 
+    def start_writeback(self, offset: int, length: int) -> None:
+        """Have the disk begin to write a range, without waiting for it. Only `sync` makes it
+        durable. An OSError means that any unsynced write may be lost, as after a failed sync."""
+        ...
+
+    def wait_for_writeback(self, offset: int, length: int) -> None:
+        """Wait until the disk has taken what `start_writeback` gave it of a range, where the system
+        can tell. This makes nothing durable either, and an OSError means the same."""
+        ...
+
     def truncate(self, size: int) -> None: ...
 
     def punch_hole(self, offset: int, length: int) -> None:

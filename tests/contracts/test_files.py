@@ -265,6 +265,18 @@ def test_a_hole_needs_a_file_that_is_open_for_writing(place: tuple[Files, str]) 
     assert read(files, f"{at}/a") == b"x" * PAGE
 
 
+def test_writeback_changes_no_content(place: tuple[Files, str]) -> None:
+    files, at = place
+    file = files.open(f"{at}/a", OpenMode.CREATE)
+    file.write_at(0, [b"x" * (PAGE + 1)])
+    file.start_writeback(0, PAGE)
+    file.write_at(PAGE + 1, [b"y"])
+    file.wait_for_writeback(0, 2**33)
+    file.sync()
+    file.close()
+    assert read(files, f"{at}/a") == b"x" * (PAGE + 1) + b"y"
+
+
 def test_a_cached_read_returns_all_of_the_range_or_nothing(place: tuple[Files, str]) -> None:
     files, at = place
     content = bytes(range(256)) * 40

@@ -30,6 +30,7 @@ REFUSALS = ("ENOSYS", "EPERM", "EOPNOTSUPP")
 @pytest.fixture(autouse=True)
 def fresh_lookups() -> Iterator[None]:
     cached = (optional._c_function, optional.boot_clock, optional._warn_once)
+    cached += (optional._has_sync_file_range,)
     for function in cached:
         function.cache_clear()
     yield
@@ -133,6 +134,44 @@ def test_a_failed_sync_is_not_repeated(monkeypatch, code) -> None:
     monkeypatch.setattr(os, "fsync", lambda _: pytest.fail("this would hide the failure"))
     with pytest.raises(OSError, match=code):
         optional.sync_data(7)
+
+
+def test_dropping_pages_replaces_sync_file_range(take_away, monkeypatch) -> None:
+    dropped = []
+    take_away("libc.sync_file_range")
+    monkeypatch.setattr(optional, "drop_cached_pages", lambda *range: dropped.append(range))
+    optional.start_writeback(7, PAGE_BYTES, 2 * PAGE_BYTES)
+    optional.wait_for_writeback(7, 0, PAGE_BYTES)
+    assert dropped == [(7, PAGE_BYTES, 2 * PAGE_BYTES)]
+
+
+@pytest.mark.parametrize("code", ["EIO", "ENOSPC", "EPERM", "EOPNOTSUPP"])
+@pytest.mark.parametrize("call", [optional.start_writeback, optional.wait_for_writeback])
+def test_a_failed_writeback_is_not_taken_for_a_missing_call(monkeypatch, call, code) -> None:
+    monkeypatch.setattr(
+        optional, "_sync_file_range", lambda file, *_: failing(code if file == 7 else "EBADF")()
+    )
+    with pytest.raises(OSError, match=code):
+        call(7, 0, PAGE_BYTES)
+
+
+def test_a_sandbox_need_not_be_able_to_wait_for_writeback(monkeypatch) -> None:
+    asked = []
+
+    def sandboxed(file, *_):
+        asked.append(file)
+        failing("ENOSYS" if file == 7 else "EBADF")()
+
+    monkeypatch.setattr(optional, "_sync_file_range", sandboxed)
+    optional.wait_for_writeback(7, 0, PAGE_BYTES)
+    assert 7 in asked
+
+
+def test_the_size_of_the_memory_is_that_of_the_kernel_or_unknown(monkeypatch) -> None:
+    kibibytes = int(Path("/proc/meminfo").read_text().split()[1])
+    assert optional.physical_memory_bytes() >= 1024 * kibibytes  # A container may show less.
+    monkeypatch.delattr(os, "sysconf")
+    assert optional.physical_memory_bytes() == 0
 
 
 def test_sync_replaces_syncfs(take_away, monkeypatch, path) -> None:

@@ -12,6 +12,7 @@ from garage_lite.core.ports import OpenMode, VolumeState
 _WRITES = {
     "write_at", "sync", "truncate", "punch_hole", "create", "make_directory", "rename", "link",
     "remove", "remove_directory", "sync_directory", "sync_file_system", "make_directory_beside",
+    "start_writeback", "wait_for_writeback",
 }  # fmt: skip
 _GROWS = {"write_at", "create", "make_directory", "make_directory_beside", "link"}
 _CACHED = {

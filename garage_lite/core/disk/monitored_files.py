@@ -156,6 +156,12 @@ class _MonitoredFile:
     def sync(self) -> None:
         self._observe(self._disk, True, self._file.sync)
 
+    def start_writeback(self, offset: int, length: int) -> None:
+        self._observe(self._disk, True, self._file.start_writeback, offset, length)
+
+    def wait_for_writeback(self, offset: int, length: int) -> None:
+        self._observe(self._disk, True, self._file.wait_for_writeback, offset, length)
+
     def truncate(self, size: int) -> None:
         self._observe(self._disk, True, self._file.truncate, size)
 

@@ -11,6 +11,7 @@ import pytest
 
 from garage_lite.core.cluster.block.replica_batches import COMMIT_AFTER_SECONDS, WAITING_MAX
 from garage_lite.core.cluster.block.service import COMMIT, PUT, BlockService
+from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.errors import BadDigest, DiskFull
 from garage_lite.core.model.rowkeys import Table, block_refs_prefix, object_prefix
 from garage_lite.core.store.copy import CopyRequest, CopySource
@@ -160,6 +161,23 @@ def test_one_replica_in_trouble_delays_nothing_and_catches_up(trouble, monkeypat
         await asyncio.sleep(1)
         await cluster.mend()
         await cluster.until(lambda: fewest_copies(cluster.nodes) == 3, 600, pause=1)
+
+    run(test)
+
+
+def test_replicas_on_a_fast_link_sync_once_for_64_blocks(monkeypatch):
+    syncs, sync = Counter(), PackAppender._run
+
+    def counted(appender, queue, jobs):
+        syncs[appender] += any(job.sync for job in jobs)
+        return sync(appender, queue, jobs)
+
+    async def test(cluster):
+        monkeypatch.setattr(PackAppender, "_run", counted)
+        request = PutRequest(BUCKET, b"key", Bytes(random.Random(3).randbytes(190 * BLOCK), BLOCK))
+        await at(cluster, 0, lambda node: node.objects.put(request))
+        await cluster.until(lambda: counts(cluster) == [190] * 3, 10)
+        assert len(syncs) == 3 and max(syncs.values()) <= 4
 
     run(test)
 

@@ -100,6 +100,21 @@ class SimFile:
             raise
         self._files.do("sync", self._inode.number)
 
+    def start_writeback(self, offset: int, length: int) -> None:
+        self._write_back("start_writeback", offset, length)
+
+    def wait_for_writeback(self, offset: int, length: int) -> None:
+        self._write_back("wait_for_writeback", offset, length)
+
+    def _write_back(self, call: str, offset: int, length: int) -> None:
+        """Nothing becomes durable. A failure loses the pending writes, and no sync reports it."""
+        assert length > 0, "to the kernel, 0 means the rest of the file"
+        try:
+            self._check(call)
+        except OSError:
+            self._files.do("lose", self._inode.number)
+            raise
+
     def truncate(self, size: int) -> None:
         self._check("truncate")
         self._files.do("truncate", self._inode.number, size)

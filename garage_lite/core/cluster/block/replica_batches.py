@@ -24,7 +24,7 @@ from garage_lite.core.cluster.block.staging import StagedBatch, commit_batches
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.limits import REPLICA_STAGED_BLOCKS, REPLICA_STAGED_BYTES
+from garage_lite.core.limits import REPLICA_STAGED_BLOCKS
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TaskSet
 
@@ -73,7 +73,7 @@ class ReplicaBatches:
         batch = StagedBatch(self._store, self._layout)
         try:
             await batch.add_stored(block, stored, rows, verify=verify)
-            while self._is_full:
+            while len(self._staged) >= REPLICA_STAGED_BLOCKS:
                 await asyncio.wait([self._start_commit()])
         except BaseException:
             batch.close()
@@ -104,11 +104,6 @@ class ReplicaBatches:
         """Commit what is staged."""
         self._start_commit()
         await self._commits.wait()
-
-    @property
-    def _is_full(self) -> bool:
-        size = sum(batch.size for _, batch in self._staged)
-        return len(self._staged) >= REPLICA_STAGED_BLOCKS or size >= REPLICA_STAGED_BYTES
 
     async def _wait_for(self, tickets: Sequence[bytes]) -> None:
         if self._waiting >= WAITING_MAX:

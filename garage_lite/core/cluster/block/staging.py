@@ -41,8 +41,6 @@ class StagedBatch:
 
     def __init__(self, store: BlockStore, layout: ClusterLayout) -> None:
         self.blocks: list[BlockHash] = []
-        self.size = 0
-        """Bytes of the blocks as they were added."""
         self._store = store
         self._layout = layout
         self._rows: list[Update] = []
@@ -89,7 +87,6 @@ class StagedBatch:
     async def _lease(self, blocks: Sequence[NewBlock]) -> None:
         store = self._store
         self.blocks = [block.hash for block in blocks]
-        self.size = sum(len(part) for block in blocks for part in block.parts)
         self._rows = [row for block in blocks for row in block.rows]
         # A block that is already stored is not written again. The lease prevents new deletions, and
         # one that has begun holds the lock. Only one lock is taken at a time, and none is kept.

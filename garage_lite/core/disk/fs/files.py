@@ -89,6 +89,12 @@ class LocalFile:
     def sync(self) -> None:
         optional.sync_data(self._descriptor)
 
+    def start_writeback(self, offset: int, length: int) -> None:
+        optional.start_writeback(self._descriptor, offset, length)
+
+    def wait_for_writeback(self, offset: int, length: int) -> None:
+        optional.wait_for_writeback(self._descriptor, offset, length)
+
     def truncate(self, size: int) -> None:
         os.ftruncate(self._descriptor, size)
 

@@ -4,15 +4,19 @@ Each directory has its own queue, so a disk that hangs holds up only its own wri
 of a queue runs at a time. It appends the records of all writers that arrived during the previous
 job, and then syncs once for all of them.
 
-A failed sync is never retried, because the kernel may have dropped the pages. Every record that was
-not synced before fails, and the next record starts a new pack.
+The disk writes while more records arrive. Writeback is started as soon as a large record, or a run
+of small ones, has been appended, and an append waits if the disk is far behind. A sync thus has
+little left to do, however rare syncs are. Writeback makes nothing durable.
+
+A failed sync or writeback is never retried, because the kernel may have dropped the pages. Every
+record that was not synced before fails, and the next record starts a new pack.
 
 On a pool of disks such as mergerfs, a file can't grow beyond its disk, but a new file goes to
 another one. After ENOSPC, one new pack is therefore tried if the file system reports room.
 
 btrfs makes one extent of all that is written back together, and frees it only as a whole. There,
-writeback is started after each large record or run of small ones. Deleting a large record then
-frees its space, and compaction frees space after each of its steps.
+records are padded to a page before their writeback, and runs of small ones are shorter. Deleting a
+large record then frees its space, and compaction frees space after each of its steps.
 """
 
 from __future__ import annotations
@@ -46,15 +50,19 @@ from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.optional import physical_memory_bytes
 from garage_lite.core.ports import Buffer, Entropy, File, OpenMode
 
 log = logging.getLogger(__name__)
 
-CACHED_BYTES_MAX: Final = 32 * MIB
-"""How much of large uploads is left in the page cache, since they are often read back at once. More
-would evict metadata from the memory of a small board."""
+CACHED_BYTES_MAX: Final = max(32 * MIB, physical_memory_bytes() // 32)
+"""How much of large uploads is left in the page cache, since they are often read back at once. A
+larger share of a small board's memory would evict metadata."""
 EXTENT_BYTES: Final = 64 * KIB
 """On btrfs, a record of this size gets its own extent, and smaller ones share about this much."""
+WRITEBACK_BYTES_MAX: Final = 16 * MIB
+"""How far a disk may be behind the appends to a pack. This bounds the dirty pages, and the time for
+which a sync holds up other writers."""
 _LARGE_BYTES: Final = MIB // 2
 _ZEROS: Final = memoryview(bytes(PAGE_BYTES))
 
@@ -67,7 +75,7 @@ class OpenPack:
     directory: BlockDirectory
     size: int = 0
     synced: int = 0
-    extent_start: int = 0
+    written_back: int = 0
     """The offset up to which writeback has been started."""
     records: int = 0
     file: File | None = None
@@ -247,6 +255,8 @@ class PackAppender:
             if is_full or end - pack.size >= _LARGE_BYTES:
                 break
         self._write(pack, buffers)
+        if self._fsync and not pack.directory.keeps_partial_extents:
+            self._write_back_whole_pages(pack, end)
         with pack.lock:
             for each in appended:
                 pack.unresolved[each.record.location.offset] = None
@@ -331,11 +341,36 @@ class PackAppender:
 
     def _end_extent(self, pack: OpenPack, next_bytes: int) -> None:
         """Start the writeback of the last records, unless the next one may share their extent."""
-        start = pack.extent_start
-        if pack.size > start and max(pack.size - start, next_bytes) >= EXTENT_BYTES:
+        waiting_bytes = pack.size - pack.written_back
+        if waiting_bytes > 0 and max(waiting_bytes, next_bytes) >= EXTENT_BYTES:
             self._pad(pack)
-            self._files.uncache(pack_path(pack.directory.path, pack.id), start, pack.size - start)
-            pack.extent_start = pack.size
+            self._write_back(pack, pack.size)
+
+    def _write_back_whole_pages(self, pack: OpenPack, end: int) -> None:
+        """Start the writeback of the pages before `end`, once there are enough for a large write.
+
+        The last page is left out. The next record changes it, so the disk would write it twice.
+        """
+        end -= end % PAGE_BYTES
+        if end - pack.written_back >= _LARGE_BYTES:
+            self._write_back(pack, end)
+
+    def _write_back(self, pack: OpenPack, end: int) -> None:
+        """Start the writeback up to `end`. After an error, the pack is failed.
+
+        The kernel reports a lost write only once, so the next sync might succeed without it.
+        """
+        assert pack.file is not None
+        overdue_bytes = end - WRITEBACK_BYTES_MAX - pack.synced
+        try:
+            pack.file.start_writeback(pack.written_back, end - pack.written_back)
+            if overdue_bytes > 0:
+                pack.file.wait_for_writeback(pack.synced, overdue_bytes)
+        except OSError as error:
+            with self._io.changing(pack.id):
+                self._fail(pack, error)
+            raise
+        pack.written_back = end
 
     def _sync(self, pack: OpenPack, durable: bool) -> None:
         if pack.file is None:
@@ -345,7 +380,7 @@ class PackAppender:
             self._pad(pack)
             if durable:
                 pack.file.sync()
-                pack.extent_start = pack.size
+                pack.written_back = pack.size
                 self._sync_name(pack)
             file, pack.file = pack.file, None
             file.close()

@@ -1,9 +1,9 @@
 """Writes a byte stream as blocks, which are either committed as a whole or cleaned up.
 
     cluster      pending row -> for each block: the block, its block-list page and its reference
-                             -> every 16 MiB or second: the replicas sync them and write one record
+                             -> every 64 blocks or second: the replicas sync and write one record
                              -> final write, which marks the pending row as done
-    single node  append blocks -> every 16 MiB: sync, and one record with their rows
+    single node  append blocks -> every 64 blocks: sync, and one record with their rows
                                -> sync, and the final write with the rows of the remaining blocks
 
 In a cluster, a stream of one block, such as a last part, sends its pending row with that block, and
@@ -41,7 +41,6 @@ from typing import Any, Final, Protocol
 
 from garage_lite.core.block.chunker import Chunker
 from garage_lite.core.cluster.block.coordinator import BlockCoordinator
-from garage_lite.core.cluster.block.pipelined_commit import KEYS_MAX
 from garage_lite.core.cluster.block.sender import StagedPut
 from garage_lite.core.cluster.block.staging import NewBlock, StagedBatch, commit_batches
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -59,7 +58,6 @@ from garage_lite.core.limits import (
     UPLOAD_BATCH_BLOCKS,
     UPLOAD_BATCH_BYTES,
     UPLOAD_STAGED_BLOCKS,
-    UPLOAD_STAGED_BYTES,
 )
 from garage_lite.core.model.block_lists import (
     BlockEntry,
@@ -96,8 +94,6 @@ _STAGED_WAIT_S: Final = 5.0
 _SENT_WAIT_S: Final = 1.0
 """The same for blocks that replicas stage. Batches are thus small on a slow link, which would
 otherwise be idle during a long sync."""
-_SENT_BLOCKS_MAX: Final = KEYS_MAX // 4
-"""A pipelined final write can name the two rows of each block in two such batches."""
 
 
 class WriteFunction(Protocol):
@@ -612,9 +608,7 @@ class DataWriter:
 
     def _add_sent(self, put: StagedPut) -> None:
         self._sent.append(put)
-        blocks_max = min(self._storage.options.staged_blocks, _SENT_BLOCKS_MAX)
-        size = sum(each.size for each in self._sent)
-        if len(self._sent) >= blocks_max or size >= UPLOAD_STAGED_BYTES:
+        if len(self._sent) >= self._storage.options.staged_blocks:
             self._flush_sent()
         elif self._sent_timer is None:
             self._sent_timer = asyncio.get_running_loop().call_later(_SENT_WAIT_S, self._flush_sent)
@@ -656,10 +650,7 @@ class DataWriter:
         self._staged.append(staged)
         if self._ended:
             return
-        if (
-            sum(each.size for each in self._staged) >= UPLOAD_STAGED_BYTES
-            or sum(len(each.blocks) for each in self._staged) >= self._storage.options.staged_blocks
-        ):
+        if sum(len(each.blocks) for each in self._staged) >= self._storage.options.staged_blocks:
             self._flush()
         elif self._staged_timer is None:
             self._staged_timer = asyncio.get_running_loop().call_later(_STAGED_WAIT_S, self._flush)

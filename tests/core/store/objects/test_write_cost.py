@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections import Counter
 from dataclasses import replace
 
@@ -13,11 +14,14 @@ from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster.block.service import ReferenceRow
 from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.errors import BadDigest
+from garage_lite.core.limits import MIB
 from garage_lite.core.model.block_lists import BlockRef
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table, block_ref_row
 from garage_lite.core.store.objects import writer
+from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.requests import WriteCondition
+from garage_lite.core.store.objects.writer import StoreOptions
 from tests.core.blocks_on_disk import put_batch
 from tests.core.store.objects.customer_keys import KEY
 from tests.core.store.world import BLOCK, OPTIONS, pattern
@@ -67,6 +71,14 @@ async def test_a_large_upload_commits_many_batches_at_once(w, cost):
     assert await w.get(b"key") == pattern(60 * BLOCK)
     await w.objects.delete(w.bucket, b"key")
     await w.nothing_left()
+
+
+@pytest.mark.tier("medium")
+async def test_an_upload_is_synced_once_for_64_blocks_of_the_default_size(w, cost):
+    w.storage.options = StoreOptions(compress=False)
+    w.storage.budget = MemoryBudget(20 * MIB)
+    await w.put(b"key", Bytes(os.urandom(100 * MIB), MIB))
+    assert cost == {"syncs": 2, "records": 2}
 
 
 async def test_a_replica_stores_concurrent_blocks_with_one_sync_and_a_record_each(w, cost):
