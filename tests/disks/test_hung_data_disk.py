@@ -87,7 +87,9 @@ async def test_a_hung_disk_stops_only_its_own_blocks(tmp_path, files):
         reads = [asyncio.create_task(store.get(named(BAD))) for _ in range(40)]
         await let_hang(faulty, directory, 2)
         assert await store.get_stored(named(GOOD)) and await store.get(named(GOOD)) == GOOD
-        assert await store.get_batch([named(GOOD), named(BAD)]) == [GOOD]
+        blocks = [named(GOOD), named(BAD)]
+        (found,) = await store.get_stored_batch(blocks, map(store.index.location, blocks))
+        assert await store.expand(named(GOOD), found) == GOOD
         assert await store.expand(named(BAD), await store.prepare([BAD], compress=True)) == BAD
         assert store.has(named(BAD)) and store.stored_size(named(BAD)) == len(BAD)
         with pytest.raises(DiskSlow):

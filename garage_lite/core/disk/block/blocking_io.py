@@ -8,10 +8,12 @@ atomic in the interpreter. OSError propagates, and `jobs.py` translates it.
 from __future__ import annotations
 
 import errno
+import threading
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
 
 import zstandard
 
@@ -33,6 +35,8 @@ from garage_lite.core.ports import Buffer, File, Files, OpenMode
 
 _QUICK_LEVEL_MAX: Final = 3
 _QUICK_BYTES_MAX: Final = 32 * 1024
+_ORDERED_READ_BYTES: Final = 256 * 1024
+"""The kernel may split a read of this size into several requests to the disk."""
 
 
 class BlockCopy(NamedTuple):
@@ -87,6 +91,8 @@ class BlockIo:
         self._level = level
         self._compressors: deque[zstandard.ZstdCompressor] = deque()
         self._decompressors: deque[zstandard.ZstdDecompressor] = deque()
+        self._read_locks: WeakValueDictionary[str, threading.Lock] = WeakValueDictionary()
+        """The packs from which a large record is being read, by path."""
         self.read_bytes = 0
         """Bytes read from files since startup. Threads update it without a lock, since a lost
         update affects only a statistic."""
@@ -128,17 +134,25 @@ class BlockIo:
         return StoredBlock(copy.name.compressed, [stored])
 
     def read_unverified(self, copy: BlockCopy) -> bytes:
-        file = self.files.open(copy.path, OpenMode.READ)
-        try:
+        with self._read_lock(copy), closing(self.files.open(copy.path, OpenMode.READ)) as file:
             if (at := copy.location) is None:
                 # A longer file is read only this far and then found corrupt.
                 stored = file.read_at(0, min(file.size(), STORED_BYTES_MAX))
             elif len(stored := file.read_at(at.start, at.length)) < at.length:
                 raise FileNotFoundError(errno.ENOENT, "the pack ends before the block", copy.path)
             self.read_bytes += len(stored)
-        finally:
-            file.close()
         return stored
+
+    def _read_lock(self, copy: BlockCopy) -> AbstractContextManager[object]:
+        """Return the lock that makes threads read the large records of one pack one at a time.
+
+        A download reads adjacent records in several threads. If those reads overlapped, a spinning
+        disk would seek between them and lose half its speed. Verification needs no lock, so one
+        thread reads while the others hash.
+        """
+        if copy.location is None or copy.location.length < _ORDERED_READ_BYTES:
+            return nullcontext()
+        return self._read_locks.setdefault(copy.path, threading.Lock())
 
     def _verified(self, copy: BlockCopy, stored: bytes) -> bytes:
         try:

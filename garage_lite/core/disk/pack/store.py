@@ -439,27 +439,17 @@ class PackedBlocks:
         self.counts.read += 1
         return found
 
-    async def get_batch(self, blocks: Sequence[BlockHash]) -> list[bytes]:
-        """Return the verified content of several blocks, read in one thread job per disk.
-
-        The result ends before the first block that is missing, corrupt, unreadable or on a slow
-        disk. The caller must `get` that block, which reports the fault and starts its repair.
-        """
-        return await self._read_batch(blocks, map(self.index.location, blocks), self._io.read)
-
     async def get_stored_batch(
         self, blocks: Sequence[BlockHash], locations: Iterable[Location | None]
     ) -> list[StoredBlock]:
-        """Like `get_batch`, but in the stored form, and at locations that may be outdated."""
-        return await self._read_batch(blocks, locations, self._io.read_stored)
+        """Return several verified blocks in stored form, read in one thread job per disk.
 
-    async def _read_batch(
-        self,
-        blocks: Sequence[BlockHash],
-        locations: Iterable[Location | None],
-        read_copy: Callable[[BlockCopy], T],
-    ) -> list[T]:
-        def read(readers: Sequence[Callable[[], T]]) -> list[T]:
+        The locations may be outdated. The result ends before the first block that is missing,
+        corrupt, unreadable or on a slow disk. The caller must use `get_stored` for that block,
+        which reports the fault and starts its repair.
+        """
+
+        def read(readers: Sequence[Callable[[], StoredBlock]]) -> list[StoredBlock]:
             found = []
             for reader in readers:
                 try:
@@ -468,10 +458,8 @@ class PackedBlocks:
                     break
             return found
 
-        contents: list[T] = []
-        planned = [
-            self._batch_reader(*one, read_copy) for one in zip(blocks, locations, strict=True)
-        ]
+        contents: list[StoredBlock] = []
+        planned = [self._batch_reader(*one) for one in zip(blocks, locations, strict=True)]
         for directory, run in groupby(planned, itemgetter(0)):
             readers = [reader for _, reader in run]
             try:
@@ -511,9 +499,10 @@ class PackedBlocks:
         return found
 
     def _batch_reader(
-        self, block: BlockHash, at: Location | None, read: Callable[[BlockCopy], T]
-    ) -> tuple[BlockDirectory, Callable[[], T]]:
+        self, block: BlockHash, at: Location | None
+    ) -> tuple[BlockDirectory, Callable[[], StoredBlock]]:
         """Return a blocking function that reads and verifies a block, and where to run it."""
+        read = self._io.read_stored
         if block in self.context.unreadable:  # Only its current copy can clear that mark.
             at = self.index.location(block)
         if at is None or at.quarantined:

@@ -2,8 +2,7 @@
 
 Block-list pages and part lists are read lazily, starting at the requested range. Memory use
 therefore depends neither on the object's size nor on the position of the range. Two blocks are
-prefetched. For a client that keeps up, local blocks are prefetched in batches, each in one thread
-job, while memory is plentiful.
+prefetched, each by its own thread job, so one is read and one verified while a third is sent.
 
 Each block is charged to the memory budget shared by all bodies. If other streams are waiting for
 memory, a slow client's block is dropped and fetched again when the client continues. The more
@@ -20,9 +19,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import ExitStack, suppress
-from itertools import zip_longest
 from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.cluster.table.scan import Row
@@ -69,7 +67,8 @@ as its client takes to receive it."""
 _BLOCKS_IN_FLIGHT: Final = 3
 """Blocks per stream that are being fetched or sent. Two would not fill 50 Mbit/s on a 200 ms
 link."""
-_BATCH_BLOCKS: Final = 4
+_QUICK_BLOCKS: Final = 4
+"""A client that has kept up with this many blocks in a row gets larger pieces."""
 _KEEPING_UP_SECONDS: Final = 0.1
 """A client keeps up if it takes each block within this time."""
 _QUEUE_SECONDS: Final = 0.25
@@ -306,38 +305,8 @@ class _Fetch:
     def prefetch(self) -> None:
         """Start fetching the block if memory is available now."""
         if self._reservation.try_acquire(self._span.block.size):
-            self._load_in(asyncio.create_task(self._load()))
-
-    @staticmethod
-    def prefetch_batch(
-        storage: Storage, fetches: list[_Fetch], on_miss: Callable[[], None]
-    ) -> None:
-        """Like `prefetch`, for unencrypted local blocks, which are read in one thread job.
-
-        If a block cannot be read, call `on_miss`, and fetch it and the rest one by one. Closing one
-        of the fetches early cancels them all.
-        """
-        batch = [one for one in fetches if one._reservation.try_acquire(one._span.block.size)]
-
-        async def load() -> None:
-            blocks = [one._span.block for one in batch]
-            contents = await storage.blocks.store.files.get_batch([block.hash for block in blocks])
-            for one, block, content in zip_longest(batch, blocks, contents):
-                if content is not None and len(content) == block.size:
-                    one._content, one._prefetch_task = memoryview(content), None
-                    one._reservation.touch()
-                else:
-                    on_miss()
-                    one._load_in(asyncio.create_task(one._load()))
-
-        if batch:
-            task = asyncio.create_task(load())
-            for fetch in batch:
-                fetch._load_in(task)
-
-    def _load_in(self, task: asyncio.Task[None]) -> None:
-        self._prefetch_task = task
-        task.add_done_callback(_retrieve_exception)
+            self._prefetch_task = asyncio.create_task(self._load())
+            self._prefetch_task.add_done_callback(_retrieve_exception)
 
     async def next_view(self, most: int) -> memoryview:
         """Return the next piece of the span, and close the fetch after the last one."""
@@ -357,7 +326,7 @@ class _Fetch:
         return view
 
     async def _get(self) -> None:
-        while self._prefetch_task is not None:
+        if self._prefetch_task is not None:
             early, self._prefetch_task = self._prefetch_task, None
             with suppress(DiskSlow):
                 await early
@@ -457,8 +426,6 @@ class ObjectStream:
         self._handed_at = 0.0
         self._steady_bytes = 0
         """Bytes that the client has taken since its last long pause."""
-        self._may_batch = self._encryption is None
-        """False once a block was not available locally."""
         self._quick_blocks = 0
         """Number of consecutive blocks that the client has kept up with."""
         self._block_started = 0.0
@@ -507,7 +474,7 @@ class ObjectStream:
                 if self._fetches[0].is_done:
                     self._fetches.popleft()
                     await self._start_block()
-                keeps_up = self._quick_blocks >= _BATCH_BLOCKS
+                keeps_up = self._quick_blocks >= _QUICK_BLOCKS
                 piece = await self._fetches[0].next_view(most if keeps_up else PIECE_BYTES)
         except BaseException:
             await self.aclose()
@@ -562,32 +529,17 @@ class ObjectStream:
         A lone fetch runs in the consumer's task. A separate task would make reading a small object
         50% more expensive.
         """
-        batching = self._wants_batch()
-        wanted = len(self._fetches) + _BATCH_BLOCKS if batching else _BLOCKS_IN_FLIGHT
         new = []
-        while self._unplanned > 0 and len(self._fetches) < wanted:
+        while self._unplanned > 0 and len(self._fetches) < _BLOCKS_IN_FLIGHT:
             span = await anext(self._spans)
             self._unplanned -= span.last - span.first
             cipher = cipher_for(self._encryption, self._key, span.data)
             fetch = _Fetch(self._storage, span, cipher)
             self._fetches.append(fetch)
             new.append(fetch)
-            if batching and not self._storage.blocks.store.owns(span.block.hash):
-                self._stop_batching()
-        if batching and self._may_batch:
-            _Fetch.prefetch_batch(self._storage, new, self._stop_batching)
-        elif len(self._fetches) > 1:
+        if len(self._fetches) > 1:
             for fetch in new:
                 fetch.prefetch()
-
-    def _wants_batch(self) -> bool:
-        """Return whether the client keeps up, and a batch would leave half the budget free."""
-        budget = self._storage.budget
-        left = budget.free - _BATCH_BLOCKS * self._storage.options.block_bytes
-        return self._may_batch and self._quick_blocks >= _BATCH_BLOCKS and 2 * left >= budget.total
-
-    def _stop_batching(self) -> None:
-        self._may_batch = False
 
 
 async def read_version(

@@ -329,7 +329,8 @@ async def check(files, promises, metadata="same", boots=1000):
         await _assert_intact(store, promises.kept)
         if metadata in ("same", "none"):  # a snapshot also lists the blocks that were deleted since
             served = [block for block, _ in locations(rows) if store.has(block)]
-            assert len(await store.get_batch(served)) == len(served), "a torn block is indexed"
+            found = await store.get_stored_batch(served, map(store.index.location, served))
+            assert len(found) == len(served), "a torn block is indexed"
         await maintain(store)
         await _assert_intact(store, promises.kept)
         if metadata in ("same", "none"):

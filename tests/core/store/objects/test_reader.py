@@ -13,6 +13,7 @@ from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.reader import patience_seconds
 from garage_lite.web.http.response import HttpResponse, send
 from tests.core.store.world import BLOCK, World, pattern
+from tests.support.waiting import until_async
 
 
 def test_the_stall_timeout_shrinks_as_the_queue_grows():
@@ -83,32 +84,19 @@ async def test_a_response_to_a_client_that_has_gone_releases_its_stream(w, block
     assert (w.budget.reservation_count, len(w.blocks.store.leases)) == (0, 0)
 
 
-@pytest.fixture
-def batches(w, monkeypatch):
-    """The sizes of the batches that were read. Every client counts as keeping up."""
-    sizes, get_batch = [], w.files.get_batch
-
-    async def counted(blocks):
-        sizes.append(len(blocks))
-        return await get_batch(blocks)
-
-    monkeypatch.setattr(w.files, "get_batch", counted)
-    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", float("inf"))
-    return sizes
-
-
-async def test_a_fast_client_gets_batches_and_a_slow_one_does_not(w, batches, monkeypatch):
+async def test_two_blocks_are_read_while_a_third_is_sent(w):
     content = pattern(21 * BLOCK)
-    await w.put(b"key", content)
-    assert await w.get(b"key", 5, len(content) - 5) == content[5:-5]
-    assert batches == [4, 4, 4, 4]
-    assert w.files.counts.read == 21
-    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 0)
-    assert await w.get(b"key") == content
-    assert len(batches) == 4
+    version = await w.put(b"key", content)
+    stream = await w.objects.read(w.bucket.id, version, 0, version.size)
+    for number in range(21):
+        assert await anext(stream) == content[number * BLOCK : (number + 1) * BLOCK]
+        ahead = min(number + 3, 21)
+        await until_async(lambda ahead=ahead: w.files.counts.read >= ahead)
+        assert w.files.counts.read == ahead
+    await stream.aclose()
 
 
-async def test_a_corrupt_block_in_a_batch_is_quarantined_and_never_sent(w, batches):
+async def test_a_corrupt_block_that_was_read_ahead_is_quarantined_and_never_sent(w):
     content = pattern(20 * BLOCK)
     version = await w.put(b"key", content)
     (copy,) = (each for each in w.stored() if each.read() == content[10 * BLOCK : 11 * BLOCK])
@@ -117,16 +105,8 @@ async def test_a_corrupt_block_in_a_batch_is_quarantined_and_never_sent(w, batch
     assert b"".join([await anext(stream) for _ in range(10)]) == content[: 10 * BLOCK]
     with pytest.raises(BlockCorrupt):
         await anext(stream)
-    assert (batches, w.files.counts.corrupted) == ([4, 4], 1)
+    assert w.files.counts.corrupted == 1
     assert w.budget.free == w.budget.total
-
-
-async def test_blocks_that_a_batch_missed_are_fetched_one_by_one(w, batches, monkeypatch):
-    content, get_batch = pattern(20 * BLOCK), w.files.get_batch
-    await w.put(b"key", content)
-    monkeypatch.setattr(w.files, "get_batch", lambda blocks: get_batch(blocks[:1]))
-    assert await w.get(b"key") == content
-    assert batches == [1]
 
 
 async def test_a_new_stream_waits_behind_few_of_the_slow_ones():
