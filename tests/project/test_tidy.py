@@ -164,8 +164,7 @@ IO_MODULES: dict[str, tuple[str, ...]] = {
         "core.disk.lsm.loop_reads",
         "core.disk.monitor",
         "core.disk.monitored_files",
-        "core.disk.block.usage",
-        "core.disk.pack.appender",
+        *("core.disk.block.blocking_io", "core.disk.block.usage", "core.disk.pack.appender"),
         "core.executor",
         "core.store.objects.hashing",
         "core.store.password_hash",
@@ -714,7 +713,7 @@ MAY_START_TASKS = {
         services.backup.api.remote:_open""",
     "it is one of a job's concurrent steps, and the job waits for it": """
         services.backup.host:run services.backup.repository.blobs:results
-        services.backup.repository.blobs:_write services.export.exporter:_start
+        services.backup.repository.blobs:_start services.export.exporter:_start
         services.transfer.engine.run:_dispatch appliance.backup_restore:report""",
     "it waits for a disk that may hang, so that its caller need not": """
         server.smart:step server.smart:_read_if_due appliance.remounts:_spawn

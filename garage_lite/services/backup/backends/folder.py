@@ -16,15 +16,15 @@ import asyncio
 import contextlib
 import errno
 import re
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from typing import Any, Final, TypeVar
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from typing import Any, Final, NamedTuple, TypeVar
 
 from garage_lite.core import optional
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
 from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove_if_unused
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.health.disks import DiskEvent
-from garage_lite.core.ports import Buffer, OpenMode
+from garage_lite.core.ports import Buffer, File, OpenMode
 from garage_lite.services.backup.errors import BackupInUse, needs_force
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
@@ -61,6 +61,13 @@ def roots_lost(address: str) -> BackupFailed:
     )
 
 
+class _Staged(NamedTuple):
+    name: str
+    file: File
+    """It stays open, because only this descriptor is sure to learn of a failed writeback."""
+    size: int
+
+
 class FolderBackend:
     is_offsite = False
 
@@ -81,6 +88,8 @@ class FolderBackend:
         self._root_failures = {ROOT: "", ROOT_COPY: ""}
         self._durable: set[str] = set()
         """The subdirectories that are known to survive a power cut."""
+        self._staged: dict[str, _Staged] = {}
+        """The files that await their commit, by name. A writer stages only a few."""
 
     async def _call(self, function: Callable[..., T], *arguments: Any) -> T:
         def explained() -> T:
@@ -151,35 +160,85 @@ class FolderBackend:
             )
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
-        await self._call(self._write, name, buffers)
+        await self._call(lambda: self._commit([self._stage(name, buffers)]))
 
-    def _write(self, name: str, buffers: Sequence[Buffer]) -> None:
+    async def stage(self, name: str, buffers: Sequence[Buffer]) -> None:
+        """See `StagesFiles`. The thread keeps the books, since its caller may be cancelled."""
+
+        def stage() -> None:
+            self._staged[name] = self._stage(name, buffers)
+
+        await self._call(stage)
+
+    async def commit(self, names: Sequence[str]) -> None:
+        await self._call(lambda: self._commit([self._staged.pop(name) for name in names]))
+
+    def _stage(self, name: str, buffers: Sequence[Buffer]) -> _Staged:
+        """Write a temporary file, and wait for its writeback, so that its sync will be short."""
         files, path = self._files, self._path(name)
-        temporary, directory = path + NEW_SUFFIX, parent_of(path)
+        temporary = path + NEW_SUFFIX
         self._check_present()
-        if "/" in name and directory not in self._durable:
-            files.make_directory(directory)
-            above = directory
-            for _ in range(name.count("/")):
-                files.sync_directory(above := parent_of(above))
-            self._durable.add(directory)
+        if "/" in name and parent_of(path) not in self._durable:
+            files.make_directory(parent_of(path))
         if files.exists(temporary):
             files.remove(temporary)
+        staged = _Staged(name, files.open(temporary, OpenMode.CREATE), sum(map(len, buffers)))
         try:
-            with contextlib.closing(files.open(temporary, OpenMode.CREATE)) as file:
-                file.write_at(0, buffers)
-                file.sync()
-            files.rename(temporary, path)
+            staged.file.write_at(0, buffers)
+            if staged.size:
+                staged.file.start_writeback(0, staged.size)
+                staged.file.wait_for_writeback(0, staged.size)
         except OSError:
-            with contextlib.suppress(OSError):  # the first error is the one to report
-                files.remove(temporary)
+            self._discard([staged])
             raise
-        files.sync_directory(directory)
-        files.uncache(path)
-        if self._disk is not None and buffers:  # a full disk has room for an empty file
+        return staged
+
+    def _commit(self, staged: Sequence[_Staged]) -> None:
+        """Each step is done for all files before the next. On a journaling file system, only the
+        first sync of a step then makes the disk seek."""
+        files, names = self._files, [each.name for each in staged]
+        paths = [self._path(name) for name in names]
+        try:
+            for each in staged:
+                each.file.sync()
+                each.file.close()
+            self._sync_new_directories(names)
+            for path in paths:
+                files.rename(path + NEW_SUFFIX, path)
+        except OSError:
+            self._discard(staged)
+            raise
+        for directory in dict.fromkeys(map(parent_of, paths)):
+            files.sync_directory(directory)
+        for path in paths:
+            files.uncache(path)
+        has_content = any(each.size for each in staged)  # A full disk has room for an empty file.
+        if self._disk is not None and has_content:
             self._disk.note_write()
-        if name in (ROOT, ROOT_COPY):
+        if ROOT in names or ROOT_COPY in names:
             self._has_root = True
+
+    def _sync_new_directories(self, names: Sequence[str]) -> None:
+        """Make the subdirectories of these files survive a power cut."""
+        new, parents = set(), set()
+        for name in names:
+            directory = parent_of(self._path(name))
+            if "/" in name and directory not in self._durable:
+                new.add(directory)
+                for _ in range(name.count("/")):
+                    directory = parent_of(directory)
+                    parents.add(directory)
+        for parent in sorted(parents, reverse=True):
+            self._files.sync_directory(parent)
+        self._durable |= new
+
+    def _discard(self, staged: Iterable[_Staged]) -> None:
+        """Remove temporary files. If that fails too, the next run's `recover` removes them."""
+        for each in staged:
+            with contextlib.suppress(OSError):  # It may be closed already.
+                each.file.close()
+            with contextlib.suppress(OSError):
+                self._files.remove(self._path(each.name) + NEW_SUFFIX)
 
     async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:
         """Subdirectories that this program did not name are left out."""
@@ -314,6 +373,7 @@ class FolderBackend:
                 make_directory_durably(files, parent_of(path))
             files.make_directory(path)
         self._locks.enter_context(host.lock_folder(path, to_write=True))
+        self._locks.callback(self._discard, self._staged.values())
         if not host.may_write(path):
             if self._disk is not None:
                 self._disk.note(DiskEvent.FOUND_READ_ONLY)

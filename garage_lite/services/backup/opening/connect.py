@@ -91,6 +91,8 @@ class _Destination:
         self._space = backend if isinstance(backend, KnowsSpace) else None
         self.folder = backend if isinstance(backend, FolderBackend) else None
         self.backend = paced(backend, location, host.clock)
+        self._staging = self.folder if self.backend is backend else None
+        """Staging bypasses the wrappers, so it is not used under a limit on the bandwidth."""
         if location.waiting is not None:
             self.backend = WaitingBackend(self.backend, location.waiting)
         if location.readers is not None:
@@ -142,6 +144,7 @@ class _Destination:
             open_cache(caches, self.location.address, name) as cache,
             open_blobs(self.backend, keys, cache, self.run, **options) as blobs,
         ):
+            blobs.staging = self._staging
             yield blobs
 
     async def find_root(self) -> roots.Found | None:

@@ -259,6 +259,7 @@ async def convert(repository: Repository, writer: BlobWriter) -> None:
         except BackupDamaged:
             continue
         await writer.add(Kind.DATA, block, stored)
+        await writer.commit_staged()
         moved.append(block)
         while not writer.is_pending(moved[0]):
             await backend.remove(block_path(moved.popleft()))

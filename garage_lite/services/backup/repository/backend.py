@@ -83,6 +83,18 @@ class Backend(Protocol):
         ...
 
 
+class StagesFiles(Protocol):
+    """A backend for which several files can share their syncs, as on a spinning disk."""
+
+    async def stage(self, name: str, buffers: Sequence[Buffer]) -> None:
+        """Like `write`, but the file does not exist before `commit`. Raises DestinationFull."""
+        ...
+
+    async def commit(self, names: Sequence[str]) -> None:
+        """Create staged files durably. After an error, each is complete or does not exist."""
+        ...
+
+
 @runtime_checkable
 class ReportsDamage(Protocol):
     """A backend whose destination checks its own disk."""

@@ -42,7 +42,12 @@ from garage_lite.core.store.password_hash import between_slow_hashes, is_hashing
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
-from garage_lite.services.backup.repository.backend import Backend, BackupDamaged, FilesLost
+from garage_lite.services.backup.repository.backend import (
+    Backend,
+    BackupDamaged,
+    FilesLost,
+    StagesFiles,
+)
 from garage_lite.services.backup.repository.buffers import BUFFERS
 from garage_lite.services.backup.repository.cache import GARBLED, Cache
 from garage_lite.services.backup.repository.index import SUSPECT, Index
@@ -57,6 +62,8 @@ DAMAGED_NAMED_MAX: Final = 100
 _INDEX_BYTES_MAX: Final = 2 * MIB
 _TAILS_MAX: Final = 256
 """Reading so many packs' own tables of contents costs more than reading all index files again."""
+STAGED_PACKS_MAX: Final = 10
+"""The packs that share their syncs. An interrupted run writes up to this many again."""
 _LOADED: Final = "loaded"
 _GAP_BYTES: Final = 256 * KIB
 """Blobs that are at most this far apart are read in one request."""
@@ -186,6 +193,8 @@ class Blobs:
         self.scratch, self.index = cache.scratch, Index(cache, keys)
         self.has = self.index.has
         """This runs in the scratch database's thread."""
+        self.staging: StagesFiles | None = None
+        """If set, writers use it for their packs instead of `backend.write`."""
         self.is_index_damaged = False
         self.keeps_metadata = cache.path is not None
         self.on_suspicion: Callable[[], Awaitable[None]] | None = None
@@ -530,6 +539,15 @@ def _verified(entries: Sequence[Entry], data: memoryview) -> list[Blob]:
     return blobs
 
 
+class _WrittenPack(NamedTuple):
+    """A pack that the destination has taken, and that is not in the index yet."""
+
+    builder: PackBuilder
+    name: bytes
+    contents: bytes
+    size: int
+
+
 class BlobWriter:
     """Collects blobs into packs, and writes those in the background. For use by one task."""
 
@@ -541,9 +559,10 @@ class BlobWriter:
         self._listed: dict[bytes, bytes] = {}
         """The name of the pack that each pending blob of an index file describes."""
         self._open: dict[Kind, PackBuilder] = {}
-        self._writing: deque[tuple[PackBuilder, asyncio.Task[None]]] = deque()
+        self._writing: deque[asyncio.Task[None]] = deque()
         self._sending: dict[PackBuilder, tuple[int, int]] = {}
-        """The bytes sent and the size of each pack in `_writing` that is not durable yet."""
+        """The bytes sent and the size of each full pack that is not in the index yet."""
+        self._staged: list[_WrittenPack] = []
 
     @property
     def sending_bytes(self) -> int:
@@ -562,8 +581,7 @@ class BlobWriter:
 
     def is_pending(self, blob: bytes) -> bool:
         """Return whether a blob was added, but may not be in the index yet."""
-        builders = (*self._open.values(), *(builder for builder, _ in self._writing))
-        return any(blob in builder.blobs for builder in builders)
+        return any(blob in builder.blobs for builder in (*self._open.values(), *self._sending))
 
     async def store(self, kind: Kind, content: bytes, *, is_cached: bool = False) -> bytes:
         """Add a blob unless the backup has a good copy, and return its name.
@@ -627,25 +645,51 @@ class BlobWriter:
             name, contents, file = await blobs.run(between_slow_hashes, finish)
             size = sum(map(len, file))
             self._sending[builder] = 0, size
+            send = blobs.backend.write if blobs.staging is None else blobs.staging.stage
             with observing(count):
-                await blobs.backend.write(pack.path_of(kind, name), file)
-            del self._sending[builder]
-            self.written_bytes += size
+                await send(pack.path_of(kind, name), file)
+            del file
+            self._sending[builder] = size, size
             self._count_memory(-builder.target_bytes)
-            lists = [self._listed.pop(blob) for blob in builder.blobs if kind is Kind.INDEX]
-            await blobs.scratch.write(blobs.index.add_written, name, contents, size, lists)
+            self._staged.append(_WrittenPack(builder, name, contents, size))
+            if self._is_commit_due():
+                await self._commit()
 
         self._sending[builder] = 0, 1
-        self._writing.append((builder, asyncio.create_task(write())))
+        self._start(write())
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        self._writing.append(asyncio.create_task(work))
+
+    def _is_commit_due(self) -> bool:
+        """The names of the staged blobs are in memory, so there are no more than in one pack."""
+        if self.blobs.staging is None or len(self._staged) >= STAGED_PACKS_MAX:
+            return True
+        return sum(len(each.builder.blobs) for each in self._staged) >= pack.BLOBS_MAX
+
+    async def _commit(self) -> None:
+        """Make the staged packs durable, and only then add them to the index."""
+        blobs, staged = self.blobs, self._staged
+        self._staged = []
+        if staged and blobs.staging is not None:
+            await blobs.staging.commit([pack.path_of(one.builder.kind, one.name) for one in staged])
+        for builder, name, contents, size in staged:
+            lists = [self._listed.pop(blob) for blob in builder.blobs if builder.kind is Kind.INDEX]
+            await blobs.scratch.write(blobs.index.add_written, name, contents, size, lists)
+            del self._sending[builder]
+            self.written_bytes += size
 
     async def _wait_for_oldest(self) -> None:
-        await self._writing[0][1]
+        await self._writing[0]
         self._writing.popleft()
 
     async def settle(self) -> None:
         """Wait for the writes that have begun. Only `flush` reports whether they succeeded."""
         if self._writing:
-            await asyncio.wait([task for _, task in self._writing])
+            await asyncio.wait(self._writing)
+        if self._staged:
+            self._start(self._commit())
+            await asyncio.wait(self._writing)
 
     async def flush(self) -> None:
         """Make all blobs durable. After a failed write, this fails until `aclose`."""
@@ -653,7 +697,15 @@ class BlobWriter:
             self._write(self._open.popitem()[1])
         while self._writing:
             await self._wait_for_oldest()
+        await self.commit_staged()
         BUFFERS.release(self)
+
+    async def commit_staged(self) -> None:
+        """Make the packs durable that are waiting for others to share their syncs."""
+        if self._staged:
+            self._start(self._commit())
+            while self._writing:
+                await self._wait_for_oldest()
 
     async def write_index(self) -> None:
         """Flush, and then index the packs that no index file lists."""
@@ -681,7 +733,8 @@ class BlobWriter:
     async def aclose(self) -> None:
         """Abandon what has not been flushed."""
         self._open.clear()
-        await cancel_and_wait(*(task for _, task in self._writing))
+        await cancel_and_wait(*self._writing)
+        self._staged.clear()
         self._writing.clear()
         self._sending.clear()
         self._held_bytes = 0
