@@ -62,6 +62,7 @@ from garage_lite.core.store.multipart.listing import (
     list_uploads,
 )
 from garage_lite.core.store.multipart.part_copy import SharedRange
+from garage_lite.core.store.multipart.turns import PartTurns
 from garage_lite.core.store.objects.checksums import MD5, is_combinable
 from garage_lite.core.store.objects.commit import SUPERSEDES_BY_VERSIONING
 from garage_lite.core.store.objects.quotas import Reservation
@@ -176,6 +177,7 @@ class Uploads:
         self._cache = ByteCache[Upload](_CACHE_BYTES)
         """Uploads by row key. An entry does not show whether the upload is still open; its other
         fields never change."""
+        self._turns = PartTurns()
 
     async def create(self, request: CreateUploadRequest) -> tuple[VersionId, Upload]:
         """Start an upload. Its id becomes the id of the resulting version.
@@ -289,7 +291,13 @@ class Uploads:
         Raises NoSuchUpload, also if the upload ended concurrently, and the errors of `Objects.put`.
         In these cases nothing of the part is left behind.
         """
-        async with self._lookup_for_part(request) as (upload, open_check, above):
+        async with (
+            self._lookup_for_part(request) as (upload, open_check, above),
+            contextlib.AsyncExitStack() as stack,
+        ):
+            if not isinstance(request.body, SharedRange):
+                turn = self._turns.in_turn(request.upload_id, request.body)
+                request = replace(request, body=await stack.enter_async_context(turn))
             if not has_quotas(request.bucket):
                 return await self._put_part(request, upload, open_check, above)
             body, growth_at = request.body, partial(self._growth_by_part, request)
