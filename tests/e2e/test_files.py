@@ -119,15 +119,15 @@ def test_dropped_files_ask_before_they_replace(
 
 
 class Held:
-    """Holds back the upload of one of the three parts of `film`, and records which were sent."""
+    """Holds back the upload of the second part of `film`, and records which parts were sent."""
 
-    def __init__(self, page: Page, number: int) -> None:
+    def __init__(self, page: Page) -> None:
         self.routes: list[Route] = []
         self.sent: list[int] = []
         self._page = page
-        self._others = {1, 2, 3} - {number}
+        self._has_first = False
         self._free = False
-        page.route(re.compile(rf"/parts/{number}\?"), self._hold)
+        page.route(re.compile(r"/parts/2\?"), self._hold)
         page.on("request", self._see)
         page.on("requestfinished", self._finish)
 
@@ -143,19 +143,17 @@ class Held:
             self.sent.append(int(found[1]))
 
     def _finish(self, request: Request) -> None:
-        found = re.search(r"/parts/(\d+)\?", request.url)
-        if found:
-            self._others.discard(int(found[1]))
+        self._has_first |= "/parts/1?" in request.url
 
-    def wait_for_others(self) -> None:
-        """Wait until the node has acknowledged the other parts. The progress that the page shows
+    def wait_for_first(self) -> None:
+        """Wait until the node has acknowledged the first part. The progress that the page shows
         is not enough, since it includes bytes that were only sent."""
         until(
-            lambda: self.routes and not self._others,
-            log=lambda: f"parts {self._others} were not acknowledged",
+            lambda: self.routes and self._has_first,
+            log=lambda: "the first part was not acknowledged",
             sleep=lambda seconds: self._page.wait_for_timeout(1000 * seconds),
         )
-        expect(self._page.get_by_role("region", name="Uploads")).to_contain_text("9.44 MB")
+        expect(self._page.get_by_role("region", name="Uploads")).to_contain_text("8.39 MB")
         # Let the page handle the responses.
         self._page.evaluate("new Promise(requestAnimationFrame)")
 
@@ -184,15 +182,15 @@ def test_an_upload_goes_on_when_a_killed_node_is_back(
     seen.tolerated = GONE
     at = client.bucket("killed")
     open_bucket(page, node, at)
-    held = Held(page, 2)
+    held = Held(page)
     page.get_by_test_id("files").set_input_files(film)
-    held.wait_for_others()
+    held.wait_for_first()
     node.kill()
     held.let_go()
     expect(page.get_by_text("Waiting for the box")).to_be_visible()
     node.start()
     expect(page.get_by_text("1 file uploaded")).to_be_visible()
-    assert sorted({*held.sent}) == [1, 2, 3] and held.sent.count(1) == held.sent.count(3) == 1
+    assert held.sent.count(1) == 1 and held.sent.count(2) > 1
     check_stored(client, at, film)
 
 
@@ -203,9 +201,9 @@ def test_an_upload_goes_on_after_the_page_was_left(
     seen.tolerated = GONE
     at = client.bucket("left")
     open_bucket(page, node, at)
-    held = Held(page, 2)
+    held = Held(page)
     page.get_by_test_id("files").set_input_files(film)
-    held.wait_for_others()
+    held.wait_for_first()
     page.get_by_role("button", name="Pause").click()
     held.let_go()
     expect(page.get_by_role("button", name="Resume")).to_be_visible()
@@ -213,7 +211,7 @@ def test_an_upload_goes_on_after_the_page_was_left(
     held.sent.clear()
     page.get_by_test_id("files").set_input_files(film)
     expect(page.get_by_text("1 file uploaded")).to_be_visible()
-    assert held.sent == [2], "the others were there"
+    assert held.sent == [2, 3], "the first part was there"
     check_stored(client, at, film)
 
 
@@ -244,9 +242,9 @@ def test_a_list_is_not_drawn_again_at_each_step_of_an_upload(
     expect(page.get_by_role("button", name="there.txt")).to_be_visible()
     page.route("**/v2/GetBucketInfo*", lambda route: None)  # its response would cause a redraw
     page.evaluate(_COUNT_DATES)
-    held = Held(page, 2)
+    held = Held(page)
     page.get_by_test_id("files").set_input_files(film)
-    held.wait_for_others()
+    held.wait_for_first()
     assert page.evaluate("datesWritten") == 0
     page.get_by_role("button", name="Cancel").click()
 

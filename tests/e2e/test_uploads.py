@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import random
 import re
@@ -44,6 +45,31 @@ _LOSE_RESPONSES = """(pattern) => {
     if (isLost(url)) throw new TypeError("lost");
     return response;
   };
+}"""
+_WATCH_PARTS = """([slowMs, limit]) => {
+  window.parts = [];
+  let sending = 0;
+  const { open, send } = XMLHttpRequest.prototype;
+  XMLHttpRequest.prototype.open = function (method, url) {
+    this.number = Number(/parts\\/(\\d+)/.exec(url)?.[1]);
+    open.call(this, method, url);
+  };
+  XMLHttpRequest.prototype.send = function (body) {
+    if (!this.number) return send.call(this, body);
+    window.parts.push({ number: this.number, mib: body.size / 2 ** 20, others: sending++ });
+    const { onload } = this.upload;
+    this.upload.onload = (event) => (sending--, onload(event));
+    if (body.size > limit) {
+      // The response of a proxy, which passes nothing on.
+      Object.defineProperties(this, { status: { value: 413 }, responseText: { value: "<html>" } });
+      sending--;
+      return setTimeout(() => this.onloadend());
+    }
+    send.call(this, body);
+  };
+  // The page times its requests by this clock, so the machine's load does not decide.
+  let now = 0;
+  performance.now = () => (now += slowMs);
 }"""
 
 
@@ -264,7 +290,7 @@ def test_a_file_from_another_tab_is_replaced_only_by_choice(f, size, other):
 def test_a_file_that_changes_between_its_parts_is_not_stored(f, keeps_date):
     film, held = f.make("film", bytes(33 * MIB)), f.hold()
     f.choose(film, f.make("note"))
-    f.wait(lambda: len(held) == 3)
+    f.wait(lambda: len(held) == 2)
     date_ns = film.stat().st_mtime_ns + (0 if keeps_date else 5 * 10**9)
     film.write_bytes(b"\1" * 33 * MIB)
     os.utime(film, ns=(date_ns, date_ns))
@@ -472,3 +498,63 @@ def test_selections_keep_their_order_while_the_upload_list_loads(f):
         dialog.wait_for_element_state("hidden")
     f.wait(lambda: len(f.stored()) == 9)
     assert b"".join(content for _, content in sorted(f.stored().items())) == b"01234567old"
+
+
+# --- the order and the sizes of parts
+
+
+def watch_parts(f, *, is_slow=False, limit=2**40):
+    f.page.evaluate(_WATCH_PARTS, [5000 if is_slow else 1, limit])
+    return lambda field: [part[field] for part in f.page.evaluate("parts")]
+
+
+@pytest.mark.parametrize(("is_slow", "sizes"), [(False, [8, 8, 48, 6]), (True, [8] * 8 + [6])])
+def test_parts_are_large_only_on_a_fast_link(f, is_slow, sizes):
+    sent, film = watch_parts(f, is_slow=is_slow), os.urandom(70 * MIB)
+    f.choose(f.make("film", film))
+    assert f.report() == (1, 0, []) and f.stored() == {"film": film}
+    assert sent("mib") == sizes and not any(sent("others"))
+
+
+def test_the_parts_of_several_films_are_sent_one_at_a_time(f):
+    sent = watch_parts(f, is_slow=True)
+    films = {name: os.urandom(17 * MIB) for name in ("a", "b", "c", "d")} | {"note": b"new"}
+    f.choose(*(f.make(name, content) for name, content in films.items()))
+    assert f.report() == (5, 0, []) and f.stored() == films
+    assert sent("others") == [0] * 12
+
+
+def test_a_proxy_that_refuses_large_parts_gets_small_ones(f):
+    sent, film = watch_parts(f, limit=10 * MIB), os.urandom(40 * MIB)
+    f.choose(f.make("film", film))
+    assert f.report() == (1, 0, []) and f.stored() == {"film": film}
+    assert [mib for mib in sent("mib") if mib > 8] == [24]
+
+
+def test_a_proxy_that_refuses_every_part_fails_the_file_at_once(f):
+    sent = watch_parts(f, limit=MIB)
+    f.choose(f.make("film", bytes(16 * MIB)))
+    uploaded, _, failed = f.report()
+    assert (uploaded, len(failed), sent("number").count(1)) == (0, 1, 1)
+
+
+def test_an_upload_that_an_earlier_release_began_is_resumed(f):
+    """That release sent three parts at once, so its record can have gaps."""
+    film, held = os.urandom(25 * MIB), f.hold(re.compile(r"/parts/4\?"))
+    path = f.make("film", film)
+    watch_parts(f, is_slow=True)
+    f.choose(path)
+    records = "Object.entries(localStorage).filter(([name]) => name.startsWith('upload'))"
+    f.wait(lambda: held and f.page.evaluate(records)[0][1].count("etag") == 3)
+    f.press("Pause")
+    ((name, text),) = f.page.evaluate(records)
+    record = json.loads(text)
+    first, _, third = record["parts"]
+    older = {"id": record["id"], "partBytes": 8 * MIB, "parts": [first, None, third]}
+    f.page.evaluate("([name, text]) => (localStorage[name] = text)", [name, json.dumps(older)])
+    f.page.reload()
+    f.page.unroute_all()
+    sent = watch_parts(f)
+    f.choose(path)
+    assert f.report() == (1, 0, []) and f.stored() == {"film": film}
+    assert (sent("number"), sent("mib")) == ([2, 3, 4], [8, 8, 1])

@@ -41,15 +41,18 @@ from garage_lite.web.s3.body.stream import RequestBody
 
 INITIATOR: Final = "console"
 """Recorded as the upload's initiator, where S3 uploads have an access key id."""
-PART_BYTES: Final = 8 * MIB
+PART_BYTES: Final = 48 * MIB
+"""Each part ends with a sync, for which a spinning disk pauses as long as for 6 MiB."""
+SLOW_LINK_PART_BYTES: Final = 8 * MIB
+"""A part that is interrupted is sent again, which must not take long."""
 PRESENT_KEYS_MAX: Final = 500
 
 
-def part_bytes(size: int) -> int:
+def part_bytes(size: int, wanted: int = PART_BYTES) -> int:
     """Return the part size for a file: the fewest whole MiB that S3's limit on parts allows, and at
-    least PART_BYTES."""
+    least `wanted`."""
     least = -(-size // PART_NUMBER_MAX)
-    return max(PART_BYTES, -(-least // MIB) * MIB)
+    return max(wanted, -(-least // MIB) * MIB)
 
 
 def _headers(ctx: RequestContext, key: bytes) -> tuple[tuple[str, str], ...]:
@@ -139,14 +142,16 @@ async def put(ctx: RequestContext) -> web.StreamResponse:
 async def begin(ctx: RequestContext) -> web.StreamResponse:
     """Start a multipart upload for a file of the JSON `size`.
 
-    The response has the upload id and the size of every part but the last.
+    The response has the upload id, and the size of a part on a fast link and on a slow one. The
+    browser chooses for each part.
     """
     files, key = await requested_files(ctx), new_key(ctx)
     size = (await ctx.json()).get("size")
     if type(size) is not int or not 0 <= size <= OBJECT_BYTES_MAX:
         raise bad_request("`size` must be the file size in bytes")
     upload_id = await files.begin_upload(key, INITIATOR, _headers(ctx, key), _replaces(ctx))
-    return as_json({"id": upload_id.hex(), "partBytes": part_bytes(size)})
+    fast, slow = part_bytes(size), part_bytes(size, SLOW_LINK_PART_BYTES)
+    return as_json({"id": upload_id.hex(), "partBytes": fast, "slowPartBytes": slow})
 
 
 async def put_part(ctx: RequestContext) -> web.StreamResponse:

@@ -10,6 +10,7 @@ import { t } from "./texts.js";
 
 const CONCURRENCY = 3; // requests in flight; browsers allow six per host, and pages need some
 const SINGLE_PUT_BYTES = 8 * 1024 * 1024;
+const FAST_BYTES_PER_MS = 8000; // a large part then takes about six seconds
 const TEMPORARY = new Set([0, 429, 502, 503, 504]);
 const BREAKS_MAX = 4;
 const CANCEL_MS = 3000;
@@ -20,6 +21,8 @@ const waiting = new Set();
 const running = new Set();
 const slotQueue = [];
 let freeSlots = CONCURRENCY;
+let lastPartSent = Promise.resolve();
+let isFastLink = false;
 let notifyTimer = null;
 let retryTimer = null;
 let retries = 0;
@@ -159,6 +162,12 @@ function checksum(buffer) {
   return `${sum} ${new Uint8Array(buffer, words.byteLength)}`;
 }
 
+/** Return a copy that no program can change, and the checksum if it is a part of an `upload`. */
+async function copy(blob, upload) {
+  const buffer = await read(blob);
+  return { body: new Blob([buffer]), sum: upload && checksum(buffer) };
+}
+
 /** Store the item, or throw. A further call continues, even in a later page. */
 async function send(item) {
   const { file, size } = item;
@@ -167,30 +176,74 @@ async function send(item) {
   item.upload ??=
     JSON.parse(localStorage.getItem(storageKey(item))) ??
     (await request(address(item, "/uploads"), { body: { size } }));
-  const { id, partBytes } = item.upload;
-  const parts = (item.upload.parts ??= []);
-  const slices = Array.from({ length: Math.ceil(size / partBytes) }, (_, at) =>
-    file.slice(at * partBytes, (at + 1) * partBytes),
-  );
-  for (const part of parts) item.sent += part?.size ?? 0;
-  const left = slices.entries();
-  const worker = async () => {
-    for (const [at, slice] of left) {
-      if (parts[at]) continue;
-      parts[at] = await put(item, `/uploads/${id}/parts/${at + 1}`, slice, signal);
-      item.breaks = 0;
-      localStorage.setItem(storageKey(item), JSON.stringify(item.upload));
-    }
-  };
-  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
-  // A program can change a file and keep its date, so compare the file with what was sent.
-  for (const [at, slice] of item.mayBeStored ? [] : slices.entries()) {
-    if (checksum(await read(slice)) !== parts[at].sum) throw new Error(t("uploads.unreadable"));
-    signal.throwIfAborted();
-  }
+  await sendMissingParts(item, signal);
+  const { id, parts } = item.upload;
+  if (!item.mayBeStored) await checkUnchanged(file, parts, signal);
   Object.assign(item, { token: id, mayBeStored: true });
   const body = { etags: parts.map(({ etag }) => etag), size };
   return request(address(item, `/uploads/${id}/complete`), { body, signal });
+}
+
+/** Two parts are open at a time: one is sent while the other is read or awaits its response. */
+async function sendMissingParts(item, signal) {
+  const { upload, file, size } = item;
+  // A missing part may get another size now, so the parts behind it are sent again too.
+  const known = upload.parts ?? [];
+  const missingAt = known.findIndex((part) => !part);
+  const parts = (upload.parts = known.slice(0, missingAt < 0 ? known.length : missingAt));
+  let count = parts.length;
+  let offset = parts.reduce((sum, part) => sum + part.size, 0);
+  item.sent += offset;
+  const worker = async () => {
+    while (offset < size) {
+      const at = count++;
+      const slice = file.slice(offset, offset + nextPartBytes(item));
+      offset += slice.size;
+      parts[at] = await putPart(item, at + 1, slice, signal);
+      item.breaks = 0;
+      localStorage.setItem(storageKey(item), JSON.stringify(upload));
+    }
+  };
+  await Promise.all([worker(), worker()]);
+}
+
+/** An upload that an earlier release began has only one size of part. */
+const slowPartBytes = ({ upload }) => upload.slowPartBytes ?? upload.partBytes;
+
+/** Large parts save the box syncs. Small ones lose less when they are interrupted. */
+const nextPartBytes = (item) =>
+  isFastLink && !item.hasLostPart ? item.upload.partBytes : slowPartBytes(item);
+
+async function putPart(item, number, slice, signal) {
+  try {
+    return await put(item, `/uploads/${item.upload.id}/parts/${number}`, slice, signal);
+  } catch (error) {
+    if (error.name !== "AbortError") item.hasLostPart = true;
+    // A proxy that refuses a large part may accept small ones, so this counts as a break.
+    const isTooLarge = error.status === 413 && slice.size > slowPartBytes(item);
+    throw isTooLarge ? new ApiError(0, "Unreachable") : error;
+  }
+}
+
+/** A program can change a file and keep its date, so compare the file with what was sent. */
+async function checkUnchanged(file, parts, signal) {
+  let offset = 0;
+  for (const { size, sum } of parts) {
+    const buffer = await read(file.slice(offset, offset + size));
+    if (checksum(buffer) !== sum) throw new Error(t("uploads.unreadable"));
+    signal.throwIfAborted();
+    offset += size;
+  }
+}
+
+/**
+ * Queue a part behind those of all files. Parts that arrived together would be interleaved on the
+ * box's disk, and slow to download. Send when `ready` resolves, and call `end` after the last byte.
+ */
+function takeTurn() {
+  const turn = { ready: lastPartSent };
+  lastPartSent = new Promise((resolve) => (turn.end = resolve));
+  return turn;
 }
 
 /** Forget the multipart upload of an item that has ended. A new login may still resume it. */
@@ -205,8 +258,10 @@ function discard(item) {
 async function put(item, path, blob, signal) {
   if (freeSlots-- <= 0) await new Promise((resolve) => slotQueue.push(resolve));
   const xhr = new XMLHttpRequest();
+  const turn = item.upload && takeTurn();
   try {
-    const buffer = await read(blob);
+    const { body, sum } = await copy(blob, item.upload);
+    await turn?.ready;
     signal.throwIfAborted();
     let sent = 0;
     xhr.open("PUT", address(item, path));
@@ -217,15 +272,22 @@ async function put(item, path, blob, signal) {
       queue.away = null;
       notify();
     };
+    xhr.upload.onload = () => turn?.end();
     signal.addEventListener("abort", () => xhr.abort());
     item.mayBeStored = !item.upload;
-    xhr.send(new Blob([buffer]));
-    const sum = item.upload && checksum(buffer);
+    const began = performance.now();
+    xhr.send(body);
     await new Promise((resolve) => (xhr.onloadend = resolve));
-    if (xhr.status === 200) return { ...JSON.parse(xhr.responseText), sum };
+    if (xhr.status === 200) {
+      // A small request mostly waits for the disk, and says little about the link.
+      if (blob.size >= SINGLE_PUT_BYTES)
+        isFastLink = blob.size >= FAST_BYTES_PER_MS * (performance.now() - began);
+      return { ...JSON.parse(xhr.responseText), sum };
+    }
     signal.throwIfAborted();
     throw xhr.status ? responseError(xhr.status, xhr.responseText) : new ApiError(0, "Unreachable");
   } finally {
+    turn?.end();
     freeSlots += 1;
     slotQueue.shift()?.();
   }
