@@ -85,9 +85,17 @@ class MeshLink:
         return True
 
     async def keep_alive(self, timeout: float) -> None:  # noqa: ASYNC109
-        """Ping until the link is closed, and abort the link if the peer stops responding."""
+        """Ping until the link is closed, and abort the link if the peer stops responding.
+
+        On a busy slow link, pings can wait behind megabytes of blocks in the buffers of a router
+        or proxy. The link is kept while anything else arrives, or those blocks would be sent again.
+        If only the other direction is broken, the peer receives nothing and aborts the link.
+        """
         while not self.link.closed.done():
-            if not await self.ping(timeout) and self.heartbeat.is_dead:
+            received_frames = self.link.received_frames
+            is_answered = await self.ping(timeout)
+            is_silent = self.link.received_frames == received_frames
+            if not is_answered and self.heartbeat.is_dead and is_silent:
                 self.link.abort(Unreachable("the node stopped responding"))
                 return
             if not self.heartbeat.failures:

@@ -160,6 +160,7 @@ class Link(asyncio.BufferedProtocol):
         """Whether the peer has completed the mesh hello. If so, `core/net/mesh/link_table.py` logs
         why the link ended."""
         self.writable = False
+        self.received_frames = 0
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.on_up: Callable[[Link], None] | None = None
 
@@ -324,6 +325,7 @@ class Link(asyncio.BufferedProtocol):
             self._transport.pause_reading()
 
     def _deliver(self, bodies: list[bytearray]) -> None:
+        self.received_frames += len(bodies)
         for body in bodies:
             if self.closed.done() or self._error is not None:
                 return

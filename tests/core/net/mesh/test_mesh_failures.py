@@ -86,7 +86,7 @@ class Proxy:
 
 
 async def freeze(node: MeshNode) -> None:
-    """Make the node stop responding to pings, like a suspended process."""
+    """Make the node stop responding to pings. It still sends its own."""
 
     async def silent(request: RpcRequest) -> Any:
         await asyncio.Event().wait()
@@ -100,12 +100,34 @@ async def test_a_silent_node_sinks_at_once_and_is_lost_soon() -> None:
         await a.running.connect_to(b.peer)
         await until_async(lambda: a.running.round_trip(b.id) < 0.1, MESH_SECONDS_MAX)
         (first,) = a.running._links.links_to(b.id)
-        await freeze(b)
+        (other_end,) = b.running._links.links_to(a.id)
+        other_end.link.send = other_end.link.abort = lambda _: None  # like a suspended process
         await until_async(lambda: a.running.round_trip(b.id) > 0.2, MESH_SECONDS_MAX)
         assert b.id in a.running.connected()
         # A new link can be up between two polls, so the test watches the old one.
         await until_async(lambda: first not in a.running._links.links_to(b.id), 5)
         assert "stopped responding" in str(first.link.error)
+
+
+@pytest.mark.tier("medium")
+async def test_a_link_is_kept_while_anything_arrives_although_its_pings_are_late() -> None:
+    async with nodes(2, ping_seconds=0.5) as (a, b):
+        await a.running.connect_to(b.peer)
+        (first,) = a.running._links.links_to(b.id)
+        await freeze(b)
+        await until_async(lambda: first.heartbeat.failures >= 4, MESH_SECONDS_MAX)
+        assert first.link.is_up and await a.can_call(b)
+
+
+@pytest.mark.tier("medium")
+async def test_a_link_that_is_broken_in_one_direction_is_closed_at_both_ends() -> None:
+    async with nodes(2, ping_seconds=0.3) as (a, b):
+        await a.running.connect_to(b.peer)
+        await full_mesh([a, b])
+        ends = [*a.running._links.links_to(b.id), *b.running._links.links_to(a.id)]
+        ends[0].link.send = lambda _: None
+        await until_async(lambda: all(end.link.closed.done() for end in ends), 5)
+        assert "stopped responding" in str(ends[-1].link.error)
 
 
 @pytest.mark.tier("medium")
