@@ -28,6 +28,10 @@ FAST_RATE: Final = 12_500_000
 SLOW_DELAY_SECONDS: Final = 0.12
 """The time on the network, beyond a round trip, from which a transfer is slow. It is halved for a
 slow peer, since forwarding halves the load."""
+NEAR_ROUND_TRIP_SECONDS: Final = 0.01
+NEAR_SLOW_DELAY_SECONDS: Final = 1.0
+"""The same for a peer with a shorter round trip, which is on the same network or on fibre. Shorter
+delays there come from busy processors. Forwarding would add a sync for each block to their load."""
 _SHORT_SHARE: Final = 3
 """A third of that time is enough if the rate during it was below a third of `FAST_RATE`."""
 BULK_BYTES: Final = 256 * KIB
@@ -108,6 +112,13 @@ class _Peer:
         return shortest if math.isfinite(shortest) else 0.0
 
     @property
+    def slow_delay(self) -> float:
+        """The time on the network from which a transfer to this peer is slow."""
+        is_near = min(self.round_trips) < NEAR_ROUND_TRIP_SECONDS
+        seconds = NEAR_SLOW_DELAY_SECONDS if is_near else SLOW_DELAY_SECONDS
+        return seconds / 2 if self.is_slow else seconds
+
+    @property
     def rate(self) -> float:
         """The bytes per second that it takes, or 0 if unknown."""
         return self.load_sum / self.seconds_sum if self.seconds_sum else 0.0
@@ -145,7 +156,7 @@ class Uplink:
         peer.in_flight -= size
         self.in_flight -= size
         delay = elapsed - peer.round_trip - (storing_seconds or 0.0)
-        limit = SLOW_DELAY_SECONDS / 2 if peer.is_slow else SLOW_DELAY_SECONDS
+        limit = peer.slow_delay
         is_long = delay >= limit and load < FAST_RATE * elapsed
         if is_long or (delay * _SHORT_SHARE >= limit and load * _SHORT_SHARE < FAST_RATE * delay):
             peer.evidence = min(peer.evidence + size, EVIDENCE_BYTES_MAX)

@@ -45,6 +45,9 @@ def measured(rate=HOME, *, peers=(B, C), size=MIB, trips=None, storing=0.01, cou
         ({"rate": 125_000_000}, False),
         ({"rate": 125_000_000, "storing": 2.0}, False),
         ({"rate": {B: HOME, C: 125_000_000}}, False),
+        ({"rate": 4_000_000, "trips": {B: 0.002, C: 0.002}}, False),
+        ({"rate": 4_000_000, "trips": {B: 0.02, C: 0.02}}, True),
+        ({"trips": {B: 0.002, C: 0.002}}, True),
     ],
     ids=[
         "10 Mbps",
@@ -55,6 +58,9 @@ def measured(rate=HOME, *, peers=(B, C), size=MIB, trips=None, storing=0.01, cou
         "1 Gbps",
         "slow disks",
         "one slow peer",
+        "busy processors on one network",
+        "the same delay to other homes",
+        "10 Mbps on one network",
     ],
 )
 def test_only_a_slow_uplink_is_spared(link, is_forwarded):

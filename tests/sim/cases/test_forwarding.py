@@ -155,6 +155,28 @@ def test_each_byte_leaves_once_and_the_replicas_take_turns(size, count, clients,
     run(test, 10 * MBPS, MIB, nodes=nodes, spare=spare)
 
 
+@IN_CI
+def test_blocks_that_wait_for_a_busy_disk_do_not_make_a_fast_link_slow(monkeypatch):
+    """A replica has memory for only one of these blocks, which it must also decompress."""
+    keep = BlockService.keep
+
+    async def slowly(*arguments, **options):
+        await asyncio.sleep(0.3 if options["verify"] else 0)
+        return await keep(*arguments, **options)
+
+    async def test(cluster):
+        bodies = [random.Random(n).randbytes(2 * MIB).hex().encode() for n in range(3)]
+        await timed_put(cluster, bodies.pop())
+        seen.routes.clear()
+        for body in bodies:
+            await timed_put(cluster, body + body[::-1])
+        assert not seen.routes
+
+    monkeypatch.setattr(BlockService, "keep", slowly)
+    with scaled_down(1) as seen:
+        run(test, 1000 * MBPS, MIB, round_trip=0.02)
+
+
 @pytest.mark.parametrize(
     ("mbps", "round_trip", "disk_seconds", "size", "count"),
     [

@@ -278,11 +278,15 @@ class BlockService:
                 affinity = store.affinity_of(block)
                 await store.files.put_stored(block, stored, verify=False, affinity=affinity)
 
-    def timed_response(self, result: Any, arrived: float) -> list[Any]:
+    def timed_response(self, result: Any, request: RpcRequest, read_at: float) -> list[Any]:
         """Add what a coordinator needs to measure its uplink (see `Forwarder.timed`).
 
-        `arrived` is the event loop's time at the last byte of the request's blocks.
+        `read_at` is the event loop's time when the request's blocks had been read. They may have
+        arrived earlier and waited for memory, which the disk frees. That is not the link's time.
         """
+        stream, arrived = request.stream, read_at
+        if isinstance(stream, IncomingStream) and stream.ended_at is not None:
+            arrived = stream.ended_at
         seconds = float(asyncio.get_running_loop().time() - arrived)
         return [result, seconds, sum(self.expected.values())]
 
@@ -375,9 +379,9 @@ class BlockService:
             if stored.size != size or plain_size(stored) != plain:
                 raise BlockCorrupt(f"block {block.hex()} is not as long as announced")
             self._layout.refuse_stale(request.peer, version)
-            arrived = asyncio.get_running_loop().time()
+            read_at = asyncio.get_running_loop().time()
             result = await self.keep(block, stored, references, rows, ticket, verify=True)
-        return self.timed_response(result, arrived) if more[2:3] == [True] else result
+        return self.timed_response(result, request, read_at) if more[2:3] == [True] else result
 
     async def _on_commit(self, request: RpcRequest) -> list[bool]:
         match request.payload:

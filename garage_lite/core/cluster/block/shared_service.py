@@ -149,9 +149,10 @@ class SharedService:
                 raise BlockCorrupt("a block is not as long as announced")
             items = list(_with_content(announced, pieces))
             self._layout.refuse_stale(request.peer, version)
-            arrived = asyncio.get_running_loop().time()
+            read_at = asyncio.get_running_loop().time()
             answers = await self.keep(items, verify=True)
-        return self._service.timed_response(answers, arrived) if more[:1] == [True] else answers
+        is_timed = more[:1] == [True]
+        return self._service.timed_response(answers, request, read_at) if is_timed else answers
 
 
 def _read_item(sent: Any) -> tuple[Item, _Form | None]:

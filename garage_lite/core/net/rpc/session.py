@@ -86,6 +86,8 @@ class IncomingStream:
         self._done = False
         self._error: Exception | None = None
         self._wake = asyncio.Event()
+        self.ended_at: float | None = None
+        """The event loop's time when the end arrived, which may be long before it is read."""
 
     def expect_size(self, size: int) -> None:
         """Note that the stream's announced total size is `size` bytes.
@@ -110,6 +112,7 @@ class IncomingStream:
     def end(self, error: Exception | None = None) -> None:
         if not self._done:
             self._done, self._error = True, error
+            self.ended_at = asyncio.get_running_loop().time()
             self._wake.set()
 
     def __aiter__(self) -> AsyncIterator[Buffer]:
