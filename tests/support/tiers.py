@@ -329,6 +329,8 @@ SELECTION: Final = (
     "tests/e2e/test_member.py",
     "tests/e2e/test_overview.py",
     "tests/e2e/test_shared_devices.py",
+    "tests/e2e/test_spinning_disk.py",
+    "tests/e2e/test_uploads.py::test_parts_are_large_only_on_a_fast_link",
     "tests/e2e/test_photos.py::test_the_viewer_on_a_phone[link]",
     "tests/e2e/test_photos.py::test_a_phone_s_photos_have_pictures[link-device1]",
     "tests/e2e/test_second_box.py::test_by_an_invitation",

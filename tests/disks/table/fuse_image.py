@@ -12,6 +12,7 @@ import os
 import select
 import struct
 import sys
+from functools import partial
 
 GETATTR, OPEN, READ, WRITE, STATFS, RELEASE, FSYNC, FLUSH, INIT = 3, 14, 15, 16, 17, 18, 20, 25, 26
 UNANSWERED = (2, 36, 42)  # FORGET, INTERRUPT, BATCH_FORGET
@@ -46,28 +47,35 @@ def answer(image, operation, request, faults):
     return fixed[operation]
 
 
-def serve_one(device, image, faults):
+def serve_one(device, respond):
+    """`respond` takes an operation and its request, and is otherwise like `answer`."""
     message = os.read(device, 2 * WRITE_BYTES_MAX)
     _, operation, unique = IN_HEADER.unpack_from(message)
     if operation in UNANSWERED:
         return
     try:
-        error, body = 0, answer(image, operation, message[IN_HEADER.size :], faults)
+        error, body = 0, respond(operation, message[IN_HEADER.size :])
     except OSError as failure:
         error, body = -failure.errno, b""
     os.write(device, OUT_HEADER.pack(OUT_HEADER.size + len(body), error, unique) + body)
 
 
-def main(image_path, mount_point):
-    image, device = os.open(image_path, os.O_RDWR), os.open("/dev/fuse", os.O_RDWR)
+def mount(mount_point):
+    """Return the descriptor on which the requests for the mounted file arrive."""
+    device = os.open("/dev/fuse", os.O_RDWR)
     options = f"fd={device},rootmode=100000,user_id=0,group_id=0".encode()
     if ctypes.CDLL(None, use_errno=True).mount(b"image", mount_point.encode(), b"fuse", 0, options):
         raise OSError(ctypes.get_errno(), "can't mount", mount_point)
+    return device
+
+
+def main(image_path, mount_point):
+    image, device = os.open(image_path, os.O_RDWR), mount(mount_point)
     faults = {"is_hung": True}
     while True:
         ready, _, _ = select.select([sys.stdin] + [device] * (not faults["is_hung"]), [], [])
         if sys.stdin not in ready:
-            serve_one(device, image, faults)
+            serve_one(device, partial(answer, image, faults=faults))
         elif line := sys.stdin.readline():
             faults = json.loads(line)
             os.write(sys.stdout.fileno(), b"\n")
