@@ -447,7 +447,8 @@ ROOT_KEYS: Final[Mapping[str, Key]] = {
     ),
     "rpc_ping_timeout_msec": Key(
         _MILLISECONDS,
-        "a node is lost if it leaves two pings in a row unanswered for this long; 5000 if not set",
+        "a node is lost if it leaves two pings in a row unanswered for this long, and sends nothing"
+        " else during the second; 5000 if not set",
         name="rpc_ping_timeout_ms",
     ),
     "bootstrap_peers": Key(
