@@ -207,6 +207,8 @@ def test_an_upload_goes_on_after_the_page_was_left(
     page.get_by_role("button", name="Pause").click()
     held.let_go()
     expect(page.get_by_role("button", name="Resume")).to_be_visible()
+    page.wait_for_timeout(500)  # The aborted part has put the file back into the queue by then.
+    expect(page.get_by_role("region", name="Uploads")).to_contain_text("8.39 MB of")
     page.reload()
     held.sent.clear()
     page.get_by_test_id("files").set_input_files(film)

@@ -558,3 +558,29 @@ def test_an_upload_that_an_earlier_release_began_is_resumed(f):
     f.choose(path)
     assert f.report() == (1, 0, []) and f.stored() == {"film": film}
     assert (sent("number"), sent("mib")) == ([2, 3, 4], [8, 8, 1])
+
+
+def test_a_part_that_was_paused_on_a_slow_link_is_sent_again_in_small_ones(f):
+    sent, film = watch_parts(f), os.urandom(40 * MIB)
+    held = f.hold(re.compile(r"/parts/3\?"))
+    f.choose(f.make("film", film))
+    f.wait(
+        lambda: held and f.page.evaluate("Object.values(localStorage).join()").count("etag") == 2
+    )
+    f.press("Pause")
+    f.page.unroute_all()
+    f.press("Resume")
+    assert f.report() == (1, 0, []) and f.stored() == {"film": film}
+    assert sent("mib")[:5] == [8, 8, 24, 8, 8]
+
+
+def test_an_upload_begins_again_if_another_tab_has_replaced_a_part(f):
+    film, held = os.urandom(17 * MIB), f.hold(re.compile(r"/complete\?"))
+    f.choose(f.make("film", film))
+    f.wait(lambda: held)
+    part = urlsplit(held[0].request.url).path.replace("complete", "parts/2")
+    assert f.client.call("PUT", part, film[8 * MIB :], key="film").status == 200
+    f.page.unroute_all()
+    assert f.report() == (1, 0, []) and f.stored() == {"film": film}
+    bucket = f.at.rpartition("/")[2]
+    f.wait(lambda: not f.client.ask("GET", "/v2/GetBucketInfo", id=bucket)["unfinishedUploads"])

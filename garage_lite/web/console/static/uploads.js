@@ -15,8 +15,11 @@ const TEMPORARY = new Set([0, 429, 502, 503, 504]);
 const BREAKS_MAX = 4;
 const CANCEL_MS = 3000;
 
-/** `away` is the error that the queue is waiting out, and `question` an open dialog. */
-export const queue = { items: [], isPaused: false, away: null, question: null };
+/**
+ * `away` is the error that the queue is waiting out, and `question` an open dialog. `traffic` counts
+ * the bytes that this page has sent, so it leaves out the parts that an earlier page has stored.
+ */
+export const queue = { items: [], isPaused: false, away: null, question: null, traffic: 0 };
 const waiting = new Set();
 const running = new Set();
 const slotQueue = [];
@@ -53,7 +56,7 @@ export function end(item, state, error) {
 }
 
 export function enqueue(item) {
-  Object.assign(item, { state: "queued", sent: 0 });
+  Object.assign(item, { state: "queued", sent: sizeOf(keptParts(item)) });
   waiting.add(item);
   next();
 }
@@ -181,19 +184,33 @@ async function send(item) {
   if (!item.mayBeStored) await checkUnchanged(file, parts, signal);
   Object.assign(item, { token: id, mayBeStored: true });
   const body = { etags: parts.map(({ etag }) => etag), size };
-  return request(address(item, `/uploads/${id}/complete`), { body, signal });
+  try {
+    return await request(address(item, `/uploads/${id}/complete`), { body, signal });
+  } catch (error) {
+    if (error.code !== "InvalidPart" || item.hasRestarted) throw error;
+    // Another tab has resumed the same upload, and has replaced parts by others of another size.
+    discard(item);
+    Object.assign(item, { upload: null, mayBeStored: false, hasRestarted: true });
+    return send(item);
+  }
 }
+
+/** A missing part may get another size when it is sent again, so those behind it do not count. */
+function keptParts({ upload }) {
+  const parts = upload?.parts ?? [];
+  const missingAt = parts.findIndex((part) => !part);
+  return parts.slice(0, missingAt < 0 ? parts.length : missingAt);
+}
+
+const sizeOf = (parts) => parts.reduce((sum, part) => sum + part.size, 0);
 
 /** Two parts are open at a time: one is sent while the other is read or awaits its response. */
 async function sendMissingParts(item, signal) {
   const { upload, file, size } = item;
-  // A missing part may get another size now, so the parts behind it are sent again too.
-  const known = upload.parts ?? [];
-  const missingAt = known.findIndex((part) => !part);
-  const parts = (upload.parts = known.slice(0, missingAt < 0 ? known.length : missingAt));
+  const parts = (upload.parts = keptParts(item));
   let count = parts.length;
-  let offset = parts.reduce((sum, part) => sum + part.size, 0);
-  item.sent += offset;
+  let offset = sizeOf(parts);
+  item.sent = offset;
   const worker = async () => {
     while (offset < size) {
       const at = count++;
@@ -268,6 +285,7 @@ async function put(item, path, blob, signal) {
     for (const header of Object.entries(consoleHeaders())) xhr.setRequestHeader(...header);
     xhr.upload.onprogress = ({ loaded }) => {
       item.sent += loaded - sent;
+      queue.traffic += loaded - sent;
       sent = loaded;
       queue.away = null;
       notify();
@@ -278,12 +296,10 @@ async function put(item, path, blob, signal) {
     const began = performance.now();
     xhr.send(body);
     await new Promise((resolve) => (xhr.onloadend = resolve));
-    if (xhr.status === 200) {
-      // A small request mostly waits for the disk, and says little about the link.
-      if (blob.size >= SINGLE_PUT_BYTES)
-        isFastLink = blob.size >= FAST_BYTES_PER_MS * (performance.now() - began);
-      return { ...JSON.parse(xhr.responseText), sum };
-    }
+    // A small request mostly waits for the disk, and says little about the link.
+    if (blob.size >= SINGLE_PUT_BYTES)
+      isFastLink = sent >= FAST_BYTES_PER_MS * (performance.now() - began);
+    if (xhr.status === 200) return { ...JSON.parse(xhr.responseText), sum };
     signal.throwIfAborted();
     throw xhr.status ? responseError(xhr.status, xhr.responseText) : new ApiError(0, "Unreachable");
   } finally {

@@ -69,11 +69,12 @@ function Progress({ items }) {
   const [total, sent, now] = [sum("size"), sum("sent"), performance.now()];
   const seen = useRef([]);
   seen.current = [
-    ...seen.current.filter((one) => now - one.now < WINDOW_MS && one.sent <= sent),
-    { now, sent },
+    ...seen.current.filter((one) => now - one.now < WINDOW_MS),
+    { now, traffic: queue.traffic },
   ];
   const [first] = seen.current;
-  const speed = now - first.now < 500 ? 0 : ((sent - first.sent) * 1000) / (now - first.now);
+  const speed =
+    now - first.now < 500 ? 0 : ((queue.traffic - first.traffic) * 1000) / (now - first.now);
   const { away, isPaused } = queue;
   let text = t("uploads.sent", { sent: bytes(sent), total: bytes(total) });
   if (away) text = away.status ? `${errorText(away)} ${t("uploads.later")}` : t("uploads.away");
