@@ -15,6 +15,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import errno
+import logging
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
@@ -39,6 +40,8 @@ from garage_lite.services.backup.repository.backend import (
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY
 from garage_lite.services.backup.repository.traffic import Transfer
+
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 DAMAGE_FOUND: Final = "damage-found"
@@ -218,6 +221,13 @@ class FolderBackend:
         if ROOT in names or ROOT_COPY in names:
             self._has_root = True
 
+    def _keep_staged(self) -> None:
+        """Commit what an interrupted run has staged. The next run finds it, and continues."""
+        try:
+            self._commit(list(self._staged.values()))
+        except OSError as error:
+            log.warning("The last files for %s are not kept: %s", self.address, error)
+
     def _sync_new_directories(self, names: Sequence[str]) -> None:
         """Make the subdirectories of these files survive a power cut."""
         new, parents = set(), set()
@@ -373,7 +383,7 @@ class FolderBackend:
                 make_directory_durably(files, parent_of(path))
             files.make_directory(path)
         self._locks.enter_context(host.lock_folder(path, to_write=True))
-        self._locks.callback(self._discard, self._staged.values())
+        self._locks.callback(self._keep_staged)
         if not host.may_write(path):
             if self._disk is not None:
                 self._disk.note(DiskEvent.FOUND_READ_ONLY)

@@ -63,7 +63,7 @@ _INDEX_BYTES_MAX: Final = 2 * MIB
 _TAILS_MAX: Final = 256
 """Reading so many packs' own tables of contents costs more than reading all index files again."""
 STAGED_PACKS_MAX: Final = 10
-"""The packs that share their syncs. An interrupted run writes up to this many again."""
+"""The packs that share their syncs. After a crash, up to this many are written again."""
 _LOADED: Final = "loaded"
 _GAP_BYTES: Final = 256 * KIB
 """Blobs that are at most this far apart are read in one request."""

@@ -1,5 +1,6 @@
 """Tests that the packs of a backup in a folder share their syncs, and count only after them."""
 
+import asyncio
 import errno
 import itertools
 import random
@@ -86,7 +87,7 @@ async def test_a_pack_is_in_the_index_only_once_it_survives_a_power_cut():
 
 
 @simulated
-async def test_settling_keeps_the_staged_packs_and_an_abandoned_run_leaves_none():
+async def test_staged_packs_are_kept_when_a_writer_settles_or_is_abandoned():
     host = SimHost()
     async with claim_repository(host, PLAIN, ME) as repository, writer_of(repository) as writer:
         await add_all(writer, DATA[:4])
@@ -94,8 +95,9 @@ async def test_settling_keeps_the_staged_packs_and_an_abandoned_run_leaves_none(
         kept = packs_of(host)
         assert len(kept) == 3 and not any(path.endswith(".new") for path in kept)
         await add_all(writer, DATA[4:9])
-        assert len(packs_of(host)) > 3
-    assert packs_of(host) == kept
+        await asyncio.sleep(1)
+        assert sum(path.endswith(".new") for path in packs_of(host)) == 5
+    assert [path.endswith(".new") for path in packs_of(host)] == [False] * 8
 
 
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
