@@ -525,10 +525,10 @@ def test_the_parts_of_several_films_are_sent_one_at_a_time(f):
 
 
 def test_a_proxy_that_refuses_large_parts_gets_small_ones(f):
-    sent, film = watch_parts(f, limit=10 * MIB), os.urandom(40 * MIB)
+    sent, film = watch_parts(f, limit=10 * MIB), os.urandom(56 * MIB)
     f.choose(f.make("film", film))
     assert f.report() == (1, 0, []) and f.stored() == {"film": film}
-    assert [mib for mib in sent("mib") if mib > 8] == [24]
+    assert [mib for mib in sent("mib") if mib > 8] == [40]
 
 
 def test_a_proxy_that_refuses_every_part_fails_the_file_at_once(f):
