@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter, defaultdict
 from dataclasses import dataclass
+from functools import partialmethod
 
 from garage_lite.services.backup.backends.folder import FolderBackend
 from garage_lite.services.backup.repository import pack
@@ -64,7 +65,7 @@ def record_traffic(monkeypatch):
                 traffic.reads[name].append((time(), offset, offset + len(data)))
             return data
 
-        async def writing(backend, name, buffers):
+        async def writing(backend, name, buffers, write=write):
             size, traffic = sum(map(len, buffers)), found[current_place(), backend.address]
             await write(backend, name, buffers)
             traffic.sent[built.get(name, [None])[0]] += size
@@ -79,6 +80,8 @@ def record_traffic(monkeypatch):
         monkeypatch.setattr(backend_type, "remove", removing)
         monkeypatch.setattr(backend_type, "read", reading)
         monkeypatch.setattr(backend_type, "write", writing)
+        if stage := getattr(backend_type, "stage", None):
+            monkeypatch.setattr(backend_type, "stage", partialmethod(writing, write=stage))
 
     monkeypatch.setattr(PackBuilder, "finish", finishing)
     watch(FolderBackend)

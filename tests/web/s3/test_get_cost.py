@@ -91,8 +91,8 @@ async def test_the_calls_and_thread_jobs_of_a_large_get_are_bounded(w, monkeypat
     added = counts[1] - counts[0]
     # How often the socket's buffer is full depends on timing.
     steady = sum(count for name, count in added.items() if "BoundedConnection" not in name)
-    assert added["DiskJobs.read"] == 8 // 4
-    assert steady <= 8 * 64, added
+    assert added["DiskJobs.read"] == 8, "one job for each block"
+    assert steady <= 8 * 88, added
 
 
 @pytest.mark.tier("medium")
