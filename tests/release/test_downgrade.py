@@ -179,6 +179,9 @@ def test_the_release_reads_everything_and_gives_no_more(release, tmp_path, tmp_p
         if release == JOB_DROPPING_RELEASE:
             repeat_dropped_move(family)
         until(lambda: family.may_read("mia", "Whole/b"), log=node.log_tail)
+        # A version that is listed while the move runs may have left before it is read.
+        jobs = [family.ada.ended(job) for job in family.ada.ask("GET", "/api/jobs")]
+        assert {job["state"] for job in jobs} == {"finished"}, jobs
         moved = [version for version in family.versions() if version[0] in HALF_MOVED]
         assert moved == [(key, each) for key in ("Whole/a", "Whole/b") for each in CONTENTS[::-1]]
         check_limits(family)
