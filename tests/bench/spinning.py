@@ -2,8 +2,9 @@
 
     python -m tests.bench.spinning [--mebibytes 1024]
 
-The node, ext4 and the clients are real, and the network is loopback. The counts are for a gigabyte,
-and hardly depend on the machine. Each download starts with a cold cache.
+The node, ext4 and the clients are real, and the network is loopback. The counts are for a gigabyte.
+A slow machine has a few more flushes, because more of the node's timers expire during a transfer.
+Each download starts with a cold cache.
 """
 
 from __future__ import annotations
