@@ -47,7 +47,7 @@ def test_parts_may_come_again_and_completion_too(client: Client) -> None:
     size = sum(map(len, parts))
     begun = client.ask("POST", f"{at}/uploads", {"size": size}, key=key)
     upload = f"{at}/uploads/{begun['id']}"
-    assert (begun["partBytes"], begun["slowPartBytes"]) == (48 * MIB, 8 * MIB)
+    assert (begun["partBytes"], begun["slowPartBytes"]) == (64 * MIB, 8 * MIB)
     for number in (1, 2, 2, 3):
         answer = client.call("PUT", f"{upload}/parts/{number}", parts[number - 1], key=key)
         assert answer.status == 200

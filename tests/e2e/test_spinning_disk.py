@@ -11,9 +11,6 @@ from tests.durability.power import own_mounts
 from tests.support.requirements import require_programs, require_root, unavailable
 
 MIB = 1 << 20
-TIMER_FLUSHES = 16
-"""The node's timers write too, such as the one that saves when keys were last used. The busier the
-machine, the more of them expire during an upload. Parts of 8 MiB would add over 100 flushes."""
 
 
 @pytest.fixture
@@ -32,8 +29,8 @@ def test_uploads_flush_rarely_and_a_file_from_the_console_streams(disk, browser,
     with box_on(disk, tmp_path / "film", size) as box:
         costs = itertools.islice(large_transfers(box, disk, browser), 4)
         drive, whole, console, from_console = (cost.counts for _, cost in costs)
-    assert drive.flushes <= 60 * size / 1e9 + TIMER_FLUSHES, drive
-    assert console.flushes <= 100 * size / 1e9 + TIMER_FLUSHES, console
+    assert drive.flushes <= 60 * size / 1e9, drive
+    assert console.flushes <= 100 * size / 1e9, console
     assert max(drive.written_bytes, console.written_bytes) <= 1.05 * size
     assert whole.busy_seconds <= 1.5 * size / 120e6, "reads out of order take twice as long"
     assert from_console.busy_seconds <= 1.2 * whole.busy_seconds

@@ -508,9 +508,9 @@ def watch_parts(f, *, is_slow=False, limit=2**40):
     return lambda field: [part[field] for part in f.page.evaluate("parts")]
 
 
-@pytest.mark.parametrize(("is_slow", "sizes"), [(False, [8, 8, 48, 6]), (True, [8] * 8 + [6])])
+@pytest.mark.parametrize(("is_slow", "sizes"), [(False, [8, 8, 64, 6]), (True, [8] * 10 + [6])])
 def test_parts_are_large_only_on_a_fast_link(f, is_slow, sizes):
-    sent, film = watch_parts(f, is_slow=is_slow), os.urandom(70 * MIB)
+    sent, film = watch_parts(f, is_slow=is_slow), os.urandom(86 * MIB)
     f.choose(f.make("film", film))
     assert f.report() == (1, 0, []) and f.stored() == {"film": film}
     assert sent("mib") == sizes and not any(sent("others"))

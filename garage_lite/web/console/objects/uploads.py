@@ -41,8 +41,9 @@ from garage_lite.web.s3.body.stream import RequestBody
 
 INITIATOR: Final = "console"
 """Recorded as the upload's initiator, where S3 uploads have an access key id."""
-PART_BYTES: Final = 48 * MIB
-"""Each part ends with a sync, for which a spinning disk pauses as long as for 6 MiB."""
+PART_BYTES: Final = 64 * MIB
+"""Each part ends with a sync, for which a spinning disk pauses as long as for 6 MiB. The store
+syncs after 64 blocks anyway, so larger parts would save nothing."""
 SLOW_LINK_PART_BYTES: Final = 8 * MIB
 """A part that is interrupted is sent again, which must not take long."""
 PRESENT_KEYS_MAX: Final = 500

@@ -10,7 +10,7 @@ import { t } from "./texts.js";
 
 const CONCURRENCY = 3; // requests in flight; browsers allow six per host, and pages need some
 const SINGLE_PUT_BYTES = 8 * 1024 * 1024;
-const FAST_BYTES_PER_MS = 8000; // a large part then takes about six seconds
+const FAST_BYTES_PER_MS = 8000; // a large part then takes about eight seconds
 const TEMPORARY = new Set([0, 429, 502, 503, 504]);
 const BREAKS_MAX = 4;
 const CANCEL_MS = 3000;
