@@ -121,7 +121,7 @@ def test_the_first_command(tree: Path, tmp_path: Path) -> None:
 @pytest.mark.timeout(700)
 def test_the_first_command_on_the_newest_python(tmp_path: Path) -> None:
     """After a restart, an inline object, a small block and several blocks are each read in their
-    own way. The example's commands store and read them."""
+    own way. The example's commands store and read them, also after a backup and its restore."""
     require_programs("curl")
     if not NEWEST_PYTHON.exists():
         unavailable(f"{NEWEST_PYTHON.relative_to(ROOT)} is not installed; that needs micromamba")
@@ -136,12 +136,25 @@ def test_the_first_command_on_the_newest_python(tmp_path: Path) -> None:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    def backup(verb: str, *options: str) -> None:
+        words = [*machine.prefix, tree / ".venv/bin/garage-lite", "backup", verb, tmp_path / "copy"]
+        settings = {"HOME": str(tmp_path), "GARAGE_BACKUP_PASSPHRASE": "seven green lanterns glow"}
+        done = subprocess.run([*words, *options], env=settings, capture_output=True, timeout=120)
+        assert done.returncode == 0 and b"Warning:" not in done.stderr, done.stderr
+
     with machines(1) as (machine,):
         with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON) as said:
             example = said.partition("Store a file and read it back:\n")[2].partition("\n\n")[0]
             load_key, upload, download = example.splitlines()
             for body in bodies:
                 transfer(upload.partition(" | ")[2], len(body), body)
+        with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON):
+            for body in bodies:
+                assert transfer(download, len(body)) == body, len(body)
+            backup("create", "--encrypt")
+            backup("verify")
+        shutil.rmtree(tmp_path / ".local/share/garage-lite")
+        backup("restore")
         with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON):
             for body in bodies:
                 assert transfer(download, len(body)) == body, len(body)

@@ -127,7 +127,7 @@ async def open_scratch(disk: Disk | None = None) -> AsyncIterator[Scratch]:
         )
     async with threads(1, disk) as (run, stack):
         db = sqlite.connect(
-            "", _BUSY_SECONDS, isolation_level=None, check_same_thread=False, uri=True
+            "", timeout=_BUSY_SECONDS, isolation_level=None, check_same_thread=False, uri=True
         )
         stack.callback(db.close)
         db.execute("PRAGMA journal_mode = OFF")
