@@ -66,6 +66,21 @@ def parse_size(text: str) -> int:
     return size
 
 
+def decimal_point_warning(text: str) -> str | None:
+    """Return a warning if the point in a valid size may be meant to separate thousands.
+
+    Garage and earlier releases read "1.000GB" as 1 GB, so such a size can't be refused.
+    """
+    match = re.fullmatch(r"([1-9]\d{0,2})\.(\d{3})\s*[a-z]*", _words(text), re.ASCII)
+    if match is None:
+        return None
+    size = format_size(parse_size(text))
+    return (
+        f"{text!r} is read with a decimal point, as {size}. If the point separates thousands, write"
+        f" {match[1]}{match[2]}"
+    )
+
+
 def parse_count(text: str) -> int:
     """Parse a whole number, which may have thousands separators. Raises ValueError."""
     digits = _words(text)

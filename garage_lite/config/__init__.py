@@ -39,6 +39,7 @@ from garage_lite.config.schema import (
     ignored_keys,
     parse_config,
     parse_section,
+    written_sizes,
 )
 from garage_lite.config.secret_files import (
     RPC_SECRET_BYTES,
@@ -54,8 +55,10 @@ from garage_lite.core.limits import BLOCK_BYTES, MEMORY_BODY_BUFFERS
 from garage_lite.core.ports import Entropy
 from garage_lite.core.text.documents import line_of_key
 from garage_lite.core.text.normalize import TextError
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.outgoing.settings import Proxy
+from garage_lite.units import decimal_point_warning
 
 if TYPE_CHECKING:
     from garage_lite.core.model.cors import CorsDocument
@@ -213,6 +216,8 @@ class Config:
     """The file that the configuration was read from. None for the built-in default."""
     warnings: tuple[str, ...] = ()
     """Warnings to log at startup."""
+    placeholder_settings: tuple[str, ...] = ()
+    """The names of the settings that are ignored, because their secret is a placeholder."""
 
     @property
     def cluster_key_paths(self) -> tuple[str, ...]:
@@ -299,7 +304,24 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     values.pop("rpc_secret_file", None)
     values = {name: value for name, value in values.items() if name not in DB_ENGINE_KEYS}
     directories = [values["metadata_dir"], *(each.path for each in values["data_dir"])]
-    return Config(**values, source=source, warnings=_warnings(table, where, directories))
+    config = Config(**values, source=source, warnings=_warnings(table, where, directories))
+    for name in ("admin_token", "metrics_token"):
+        if is_placeholder(admin[name] or ""):
+            config = with_placeholder_setting(config, name)
+    return config
+
+
+def with_placeholder_setting(config: Config, name: str) -> Config:
+    """Record for the log and for `troubles` that a setting's secret is a placeholder."""
+    warning = (
+        f"{name} is ignored: its value is a placeholder, such as $NAME or $(command), that nothing"
+        " has replaced. Run `openssl rand -hex 32`, put its output there, and restart the node"
+    )
+    return replace(
+        config,
+        warnings=(*config.warnings, warning),
+        placeholder_settings=(*config.placeholder_settings, name),
+    )
 
 
 def require_rpc_secret(config: Config) -> bytes:
@@ -412,4 +434,7 @@ def _warnings(table: Mapping[str, Any], where: str, directories: list[str]) -> t
     ]
     if ignored := ", ".join(ignored_keys(table)):
         warnings.append(f"{where}: these settings have no effect and are ignored: {ignored}")
+    for name, text in written_sizes(table):
+        if warning := decimal_point_warning(text):
+            warnings.append(f"{where}: {name}: {warning}")
     return tuple(warnings)

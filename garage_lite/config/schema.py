@@ -38,6 +38,7 @@ memory."""
 TYPO_SIMILARITY: Final = 0.8
 """Similarity to a known key at which an unknown key counts as a typo. `kubernetes_namespace`, from
 old Garage versions, is less similar than this to `kubernetes_discovery`."""
+_AT_THE_TOP: Final = "at the top of the file, before the first section"
 
 
 @dataclass(frozen=True)
@@ -109,9 +110,27 @@ def parse_section(
             raise SettingError(f"{where}: {shown}: {error}", section, name) from error
     for name, key in keys.items():
         if key.required and name not in table:
-            shown = f"{section}.{name}" if section else name
-            raise ConfigError(f"{where}: the key {shown} is missing")
+            raise _missing_key(table, section, name, where)
     return values
+
+
+def _missing_key(table: Mapping[str, Any], section: str, name: str, where: str) -> ConfigError:
+    """A top-level key that was added at the end of the file belongs to the last section."""
+    if section:
+        return ConfigError(f"{where}: the key {section}.{name} is missing")
+    for other, keys in table.items():
+        if isinstance(keys, dict) and name in map(fold_name, keys):
+            message = f"{where}: {name} is in [{other}], but belongs {_AT_THE_TOP}"
+            return SettingError(message, other, name)
+    return ConfigError(f"{where}: the key {name} is missing")
+
+
+def written_sizes(table: Mapping[str, Any]) -> list[tuple[str, str]]:
+    """Return the key and the text of each size in a valid file."""
+    sizes = [(name, table.get(name)) for name in ("block_size", "block_ram_buffer_max")]
+    if isinstance(table["data_dir"], list):
+        sizes += [("capacity", entry.get("capacity")) for entry in table["data_dir"]]
+    return [(name, text) for name, text in sizes if isinstance(text, str)]
 
 
 def ignored_keys(table: Mapping[str, Any]) -> list[str]:
@@ -139,7 +158,7 @@ def _hint(
     close = difflib.get_close_matches(name, known, n=1, cutoff=TYPO_SIMILARITY)
     homes = [home for home, others in SECTIONS.items() if name in others]
     if section and name in ROOT_KEYS and name not in whole:
-        return f"{name} belongs at the top of the file, before the first section"
+        return f"{name} belongs {_AT_THE_TOP}"
     if homes and not any(name in whole.get(home, ()) for home in homes):
         return f"{name} belongs in [{homes[0]}]"
     if close and (close[0] not in table or close[0] in SECTIONS):

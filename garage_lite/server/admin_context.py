@@ -100,6 +100,7 @@ def _node_facts(node: Node, mesh: Mesh) -> NodeFacts:
         s3_secure=config.s3_api.tls_certificate is not None,
         site_port=_port(config.s3_web.bind_addr) if config.s3_web else None,
         site_secure=config.s3_web is not None and config.s3_web.tls_certificate is not None,
+        placeholder_settings=config.placeholder_settings,
         file_system_warnings=node.platform.file_system_warnings,
         is_trial_restore=node.platform.is_trial_restore,
     )

@@ -56,6 +56,7 @@ _MODULES: Final = (
     "web.admin.handlers.old_data",
     "web.admin.handlers.old_uploads",
     "web.admin.handlers.peers",
+    "web.admin.handlers.placeholders",
     "web.admin.handlers.presets",
     "web.admin.handlers.recovery_kits",
     "web.admin.handlers.statistics",

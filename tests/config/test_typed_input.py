@@ -8,6 +8,7 @@ import textwrap
 import pytest
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
+from garage_lite.cli.shell.inputs import typed_size
 from garage_lite.cli.shell.parse import parse
 from garage_lite.cli.shell.run import expand_paths
 from garage_lite.config import GlobalFlags, load
@@ -18,6 +19,7 @@ from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.wire.address import TcpAddress, parse_peer
 from garage_lite.core.wire.pairing import invitation, recovery_kit
+from garage_lite.services.provisioning.toml_file import read_declaration
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_count, parse_duration_ms, parse_size
 from garage_lite.web.admin.protocol.auth import TokenAuthorizer
@@ -262,3 +264,28 @@ def test_a_policy_from_a_word_processor():
 def test_json_errors_name_cause_and_line(text, message):
     with pytest.raises(MalformedPolicy, match=message):
         parse_policy(policy_text(text.encode()))
+
+
+@pytest.mark.parametrize("line", ["replication_factor = 1", 'metadata_dir = "/srv/meta"'])
+def test_a_required_key_at_the_end_of_the_file_is_explained(read, line):
+    name = line.split()[0]
+    others = [each for each in CONFIG.splitlines() if not each.startswith(name)]
+    cause = rf"{name} is in \[s3_api\], but belongs at the top.*\(line {len(others) + 1}\)"
+    with pytest.raises(ConfigError, match=cause):
+        read("\n".join([*others, line]))
+    with pytest.raises(ConfigError, match=f"the key {name} is missing"):
+        read("\n".join(others))
+
+
+def test_a_point_before_three_digits_keeps_its_meaning_and_is_pointed_out(read, tmp_path, capsys):
+    config = read(CONFIG.replace("1.5T", "1.000GB"))
+    assert config.data_dir[0].capacity == 10**9
+    (warning,) = config.warnings
+    assert "capacity: '1.000GB' is read with a decimal point, as 1.0 GB" in warning
+    assert warning.endswith("write 1000")
+    assert typed_size("2.500 MB") == 2_500_000 and "write 2500" in capsys.readouterr().err
+    (tmp_path / "users.toml").write_text('[buckets.photos]\nquota = "1.000GB"')
+    (warning,) = read_declaration(str(tmp_path / "users.toml"), {}).warnings
+    assert warning.startswith("buckets.photos: '1.000GB'")
+    for clear in ("1.5T", "0.125TB", "1.0000GB", "1.000.000kB", "1000GB"):
+        assert read(CONFIG.replace("1.5T", clear)).warnings == ()

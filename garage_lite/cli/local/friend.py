@@ -19,7 +19,7 @@ from garage_lite.cli.local.backup_space import (
 )
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
-from garage_lite.cli.shell.inputs import parsed, read_file
+from garage_lite.cli.shell.inputs import parsed, read_file, typed_size
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.times import parse_time
 from garage_lite.core.text.normalize import decode_or_guess, printable
@@ -27,7 +27,7 @@ from garage_lite.services.friends import codes, recovery
 from garage_lite.services.friends.protocol import VAULT_DAYS
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock, SystemEntropy
-from garage_lite.units import format_size, parse_duration_ms, parse_size
+from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.fields import format_date
 
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 def _space(text: str | None) -> int:
     if text is None or text.strip().lower() == "none":
         return 0
-    return parsed(parse_size, text, "--space: ")
+    return parsed(typed_size, text, "--space: ")
 
 
 async def invite(context: Context, api: Api) -> None:

@@ -6,12 +6,13 @@ import importlib
 import sys
 
 from garage_lite.cli.shell.context import CommandFailed, Context
-from garage_lite.config import Config, embedded, find_config_file
+from garage_lite.config import Config, embedded, find_config_file, with_placeholder_setting
 from garage_lite.core.disk.fs.causes import explaining
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import GarageLiteError, StartupError
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.text.normalize import trim
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.system import SystemEntropy, is_journal
 
@@ -56,6 +57,9 @@ def _serve(context: Context) -> int:
         single_node = True
     else:
         config = context.config
+    if default_key is not None and is_placeholder(default_key[1]):
+        config = with_placeholder_setting(config, "GARAGE_DEFAULT_SECRET_KEY")
+        default_key = None
     from garage_lite.server.main import run_server
 
     return run_server(

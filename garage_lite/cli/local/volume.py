@@ -9,7 +9,7 @@ from typing import Any
 
 from garage_lite.cli.shell import container, container_user
 from garage_lite.cli.shell.context import CommandFailed, Context
-from garage_lite.config import Config, find_config_file, load
+from garage_lite.config import Config, find_config_file, load, with_placeholder_setting
 from garage_lite.config.joined import write_joined
 from garage_lite.config.minio import MinioVariables
 from garage_lite.config.minio_addresses import with_public_addresses
@@ -26,6 +26,7 @@ from garage_lite.console_files import ACCOUNT_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.store.catalog.names import weak_key_warning
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.address import TcpAddress, parse_tcp_address, without_scheme
 from garage_lite.server.default_bucket import SetUp
 from garage_lite.server.first_start import NEW_CLUSTER_MARK, FirstStart
@@ -70,7 +71,10 @@ def open_volume(context: Context) -> tuple[Config, SetUp]:
             logging.WARNING if is_new and is_own else logging.INFO,
             "MINIO_ROOT_USER is not set. Unlike MinIO, the node has no default access key",
         )
-    if root_key is not None and (warning := weak_key_warning(*root_key)):
+    elif is_placeholder(root_key[1]):
+        config = with_placeholder_setting(config, "MINIO_ROOT_PASSWORD")
+        root_key = None
+    elif warning := weak_key_warning(*root_key):
         log.warning("%s", warning)
     if not os.path.exists(os.path.join(config.metadata_dir, ACCOUNT_NAME)):
         log.info(

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Final
 from garage_lite.cli.remote.access import printable_policy, read_policy
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.inputs import parsed, typed_size
 from garage_lite.cli.shell.tables import Row, format_bool, format_time, print_section, print_table
 from garage_lite.core.text.normalize import printable
-from garage_lite.units import format_size, parse_size
+from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 
 if TYPE_CHECKING:
@@ -230,7 +230,7 @@ def _read_quota(context: Context, request: UpdateAccountRequest) -> None:
     """Add the fields for --quota, if the option was given."""
     if (text := context.values["quota"]) is None:
         return
-    size = parsed(parse_size, text, "Invalid --quota: ")
+    size = parsed(typed_size, text, "Invalid --quota: ")
     if text.strip().isdigit() and 0 < size < 10_000:
         print(
             f"Warning: the quota is {size} bytes. For gigabytes, write {size}GB.", file=sys.stderr

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownOperation
-from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.inputs import parsed, typed_size
 from garage_lite.cli.shell.tables import (
     Row,
     first_of,
@@ -30,7 +30,7 @@ from garage_lite.core.model.lifecycle import ABORT_DAYS
 from garage_lite.core.model.setting_json import cors_json
 from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
-from garage_lite.units import format_size, parse_count, parse_duration_ms, parse_size
+from garage_lite.units import format_size, parse_count, parse_duration_ms
 from garage_lite.web.admin.api import Operation, ops
 
 if TYPE_CHECKING:
@@ -540,7 +540,7 @@ async def set_quotas(context: Context, api: Api) -> None:
         )
     quotas: ApiBucketQuotas = {}
     if values["max_size"] is not None:
-        quotas["maxSize"] = _limit(values["max_size"], parse_size, "Invalid size specified: ")
+        quotas["maxSize"] = _limit(values["max_size"], typed_size, "Invalid size specified: ")
     if values["max_objects"] is not None:
         quotas["maxObjects"] = _limit(values["max_objects"], parse_count, "Invalid number: ")
     bucket = await api.find_bucket(values["bucket"])

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.inputs import parsed, typed_size
 from garage_lite.cli.shell.tables import Row, capacity, print_table, short_id
 from garage_lite.core.text.normalize import printable
-from garage_lite.units import format_size, parse_size
+from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings_of
 
@@ -169,7 +169,7 @@ def _warn_about_zones(zones: dict[str, str]) -> None:
 def _size(text: str | None) -> int | None:
     if text is None:
         return None
-    size = parsed(parse_size, text, "-c: ")
+    size = parsed(typed_size, text, "-c: ")
     if size == 0:
         raise CommandFailed(
             "-c: the capacity must not be 0; use -g for a gateway, which stores no data"

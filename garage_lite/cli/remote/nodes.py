@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.inputs import parsed
+from garage_lite.cli.shell.inputs import parsed, typed_size
 from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
 from garage_lite.core.ids import NODE_ID_BYTES
 from garage_lite.core.text.normalize import printable
-from garage_lite.units import format_size, parse_duration_ms, parse_size
+from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import ops
 from garage_lite.web.i18n import translate
 
@@ -172,7 +172,7 @@ def _limits(
 def _limit_bytes(text: str) -> int | None:
     if text.strip().lower() in ("none", "off", "unlimited"):
         return None
-    return parsed(parse_size, text, suffix=", or `none` for no limit")
+    return parsed(typed_size, text, suffix=", or `none` for no limit")
 
 
 def _limit_cells(shown: StorageLimit | None) -> tuple[str, str]:

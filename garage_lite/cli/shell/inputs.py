@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.text.normalize import decode_or_guess
+from garage_lite.units import decimal_point_warning, parse_size
 
 T = TypeVar("T")
 
@@ -23,6 +24,14 @@ def parsed(parse: Callable[[str], T], text: str, prefix: str = "", suffix: str =
         return parse(text)
     except ValueError as error:
         raise CommandFailed(f"{prefix}{error}{suffix}") from error
+
+
+def typed_size(text: str) -> int:
+    """Parse a size, and warn on stderr if its point is ambiguous. Raises ValueError."""
+    size = parse_size(text)
+    if warning := decimal_point_warning(text):
+        print(f"Warning: {warning}", file=sys.stderr)
+    return size
 
 
 def read_file(path: str, size: int, failure: str = "Can't read", *, stdin: bool = False) -> bytes:

@@ -26,6 +26,8 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.names import check_access_key, new_key_id, new_secret
 from garage_lite.core.store.catalog.transactions import in_records, write_edit
 from garage_lite.core.table.schema import Update, View
+from garage_lite.core.text.coded import coded
+from garage_lite.core.text.placeholders import is_placeholder
 
 _MATCHES_SHOWN: Final = 10
 
@@ -74,6 +76,14 @@ class AccessKeys:
         because its tombstone remains and would delete the imported key on merge.
         """
         check_access_key(key_id, secret)
+        if is_placeholder(secret):
+            raise InvalidArgument(
+                coded(
+                    "key.placeholder",
+                    "The secret key is a placeholder, such as $NAME or $(command), that nothing has"
+                    " replaced. Enter the secret itself.",
+                )
+            )
         return await self._add(key_id, secret, name, expiration_ms, account, policy)
 
     async def _add(

@@ -6,6 +6,9 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.text.coded import coded
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.pairing.wordlist import all_words, new_phrase, normalize_phrase
 
 PASSPHRASE_WORDS: Final = 8
@@ -34,6 +37,19 @@ def as_generated(text: str) -> str | None:
     ]
     is_generated = len(words) == PASSPHRASE_WORDS and all(word in all_words() for word in words)
     return " ".join(words) if is_generated else None
+
+
+def refuse_placeholder(passphrase: str) -> None:
+    """Raise InvalidArgument if a new passphrase is a placeholder. Anyone could guess it, and the
+    owner would try to restore with the text that it stands for."""
+    if is_placeholder(passphrase):
+        raise InvalidArgument(
+            coded(
+                "backup.placeholder",
+                "The passphrase is a placeholder, such as $NAME or $(command), that nothing has"
+                " replaced. Enter the passphrase itself.",
+            )
+        )
 
 
 def normal_passphrase(text: str) -> str:

@@ -55,6 +55,8 @@ class Declaration:
     """The buckets that users are given by name."""
     problems: list[str] = field(default_factory=list)
     """What the file has, but the declaration lacks."""
+    warnings: list[str] = field(default_factory=list)
+    """What the file may mean differently."""
 
 
 def allow(actions: Sequence[str], *resources: str) -> dict[str, Any]:

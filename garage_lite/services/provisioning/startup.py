@@ -9,8 +9,9 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import Final
 
-from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.errors import ConfigError, InvalidArgument
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.features import Feature
 from garage_lite.services.provisioning.applying import Applier
 from garage_lite.services.provisioning.declaration import Declaration
@@ -31,6 +32,9 @@ RETRY_SECONDS_MAX: Final = 60.0
 async def provisioned(admin: AdminContext, path: str) -> AsyncIterator[None]:
     """Apply the file now, or in the background once the cluster is ready. Raises ConfigError."""
     wanted = await asyncio.to_thread(read_declaration, path, environment())
+    for warning in wanted.warnings:
+        log.warning("%s: %s", path, warning)
+    _refuse_new_placeholders(admin, wanted, path)
     if (why := await _apply(admin, wanted)) is None:
         yield
         return
@@ -44,6 +48,22 @@ async def provisioned(admin: AdminContext, path: str) -> AsyncIterator[None]:
 
     async with in_background(retry()):
         yield
+
+
+def _refuse_new_placeholders(admin: AdminContext, wanted: Declaration, path: str) -> None:
+    """Raise ConfigError if the file would create a key whose secret is a placeholder.
+
+    An older release may have created the key from this file. The node must then still start, and
+    `troubles` reports that key.
+    """
+    for user in wanted.users:
+        for key in user.keys:
+            if is_placeholder(key.secret) and admin.catalog.key(key.id) is None:
+                raise ConfigError(
+                    f"{path}: users.{user.account}: the secret is a placeholder, such as $NAME or"
+                    " $(command), that nothing has replaced. Give the secret itself, or use"
+                    " secret_env with the name of a variable that holds it"
+                )
 
 
 def _obstacle(admin: AdminContext) -> str | None:

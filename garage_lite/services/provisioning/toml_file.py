@@ -29,7 +29,7 @@ from garage_lite.services.provisioning.declaration import (
     allow,
     minio_policy,
 )
-from garage_lite.units import parse_size
+from garage_lite.units import decimal_point_warning, parse_size
 
 _BUILT_IN: Final = {
     "readonly": [allow([actions.GET_LOCATION, actions.GET_OBJECT], "*")],
@@ -68,7 +68,11 @@ def read_declaration(path: str, environ: Mapping[str, str]) -> Declaration:
                 policies[name] = [given] if isinstance(given, dict) else given
         for name, value in root.get("buckets", {}).items():
             with _within(f"buckets.{name}"):
-                found.buckets.append(_bucket(name, _checked(value, _BUCKET), folder))
+                fields = _checked(value, _BUCKET)
+                quota = fields.get("quota", "")
+                found.buckets.append(_bucket(name, fields, folder))
+                if warning := decimal_point_warning(quota):
+                    found.warnings.append(f"buckets.{name}: {warning}")
         for name, value in root.get("users", {}).items():
             with _within(f"users.{name}"):
                 fields = _checked(value, _USER)

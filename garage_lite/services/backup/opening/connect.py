@@ -22,6 +22,7 @@ from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import FRIEND, Claimant, Location, NoBackup, Seen
 from garage_lite.services.backup.opening import format1, lost_roots, roots
 from garage_lite.services.backup.opening.damage_note import remove_note, write_note
+from garage_lite.services.backup.passphrase import refuse_placeholder
 from garage_lite.services.backup.repository.backend import (
     KEY_FILE,
     Backend,
@@ -416,6 +417,7 @@ async def claim_repository(
         if found is None:
             keys = Keys()
             if location.must_be_encrypted:
+                refuse_placeholder(location.passphrase or "")
                 keys = await destination.run(Keys.new, location.passphrase, host.entropy.token)
             found = roots.Found(Root("", 0, claimant.owner, Retention()), keys, [], [])
         elif folder is not None:

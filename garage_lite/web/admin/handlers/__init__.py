@@ -22,6 +22,7 @@ know how a request arrived.
     mass_changes      the condition of many deleted or replaced files
     full_quotas       the condition of a quota that has refused an upload
     old_data          the condition of an appliance that keeps an earlier node's data
+    placeholders      the conditions of secrets that are placeholders
     losses            listing and accepting losses
     lost_nodes        going on without the nodes that are offline
     membership        a removed node's state, and its owner's choices

@@ -18,6 +18,7 @@ from garage_lite.core.errors import GarageLiteError, Unavailable
 from garage_lite.core.ports import Clock
 from garage_lite.core.store.admin_tokens import AdminTokens
 from garage_lite.core.text.normalize import unquote
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, bad_request
 from garage_lite.web.http.rate_limit import TokenRateLimiter
 
@@ -63,10 +64,11 @@ class TokenAuthorizer:
         self._clock = clock
         configured = {_ADMIN_TOKEN: admin_token, _METRICS_TOKEN: metrics_token}
         # A token counts as written, and without a byte order mark or the quotes of an env file.
+        # A placeholder is no token, and the metrics that it was meant to protect stay closed.
         self._configured = {
             name: (_digest(text.strip()), _digest(unquote(text) or text.strip()))
             for name, text in configured.items()
-            if text is not None
+            if text is not None and not is_placeholder(text)
         }
         self._rate_limiter = TokenRateLimiter()
 

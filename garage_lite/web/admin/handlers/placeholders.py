@@ -1,0 +1,23 @@
+"""The health conditions of secrets that are placeholders (core/text/placeholders.py)."""
+
+from __future__ import annotations
+
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
+from garage_lite.core.text.placeholders import is_placeholder
+from garage_lite.web.admin.protocol.context import AdminContext
+
+
+@finds(ConditionKind("placeholder_setting", "replace_placeholder"))
+def _ignored_settings(context: AdminContext, is_reported: bool) -> Details:
+    for name in context.facts.placeholder_settings:
+        yield {"subject": name}
+
+
+@finds(ConditionKind("placeholder_key", "replace_placeholder_key", "keys", is_shared=True))
+def _working_keys(context: AdminContext, is_reported: bool) -> Details:
+    """An older release may have created such a key. An application uses it, so it stays valid
+    until the owner has replaced it."""
+    now_ms = context.clock.now_ms()
+    for key in context.catalog.access_keys():
+        if is_placeholder(key.secret) and not key.expired(now_ms):
+            yield {"subject": key.id}

@@ -1,0 +1,164 @@
+"""A placeholder that no shell replaced never becomes a secret, and the owner is told."""
+
+import json
+import os
+import subprocess
+
+import pytest
+
+from garage_lite.core.text.placeholders import is_placeholder
+from tests.release.archives import RELEASES, version_of
+from tests.release.released_code import extract_release
+from tests.support.process import ADMIN_TOKEN, PROGRAM, Key, NodeProcess
+from tests.support.volume_process import VolumeProcess
+from tests.support.waiting import until
+
+FROM_A_GUIDE = "$(openssl rand -base64 32)"
+
+
+@pytest.mark.tier("standard")
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(FROM_A_GUIDE, f'"{FROM_A_GUIDE}"', f"\ufeff{FROM_A_GUIDE}\r\n", "`openssl rand -hex 32`"),
+        *("${TOKEN}", "${TOKEN:-change me}", "$APP_SECRET", "$S3_KEY", "$password", "$(TOKEN)"),
+        *("{{ admin_token }}", "<your token>"),
+    ],
+)
+def test_placeholders(text):
+    assert is_placeholder(text)
+
+
+@pytest.mark.tier("standard")
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("", "$ecretPassword", "$up3rs3cr3t", "pa$$word", "x9$(k2)Lq", "$2y$10$abcdefghijkl"),
+        *("`aGVsbG8gd29ybGQ=`", "<k8#Lp2!>", "${PREFIX}-4f9c2a7e51b0d6c3", "ab" * 32),
+    ],
+)
+def test_secrets(text):
+    assert not is_placeholder(text)
+
+
+def status(node, path, token):
+    headers = [f"Authorization: Bearer {token}"] if token else []
+    curl = ["curl", "-so/dev/null", "-w%{http_code}", *(f"-H{each}" for each in headers)]
+    return int(subprocess.check_output([*curl, f"http://127.0.0.1:{node.admin_port}{path}"]))
+
+
+def run(node, *words, **variables):
+    command = [*node._command(), *map(str, words)]
+    return subprocess.run(command, env=os.environ | variables, capture_output=True, text=True)
+
+
+def subjects(node, kind):
+    found = json.loads(run(node, "troubles", "--json").stdout)["troubles"]["troubles"]
+    return sorted(each["detail"]["subject"] for each in found if each["kind"] == kind)
+
+
+def test_a_token_opens_nothing_and_a_backup_of_its_node_restores(tmp_path):
+    node, file = NodeProcess(tmp_path), tmp_path / "token"
+    with node.running():
+        pass
+    file.touch(0o600)
+    file.write_text("${METRICS_TOKEN}\n")
+    usual = node.config.read_text()
+    assert usual.rstrip().endswith(f'admin_token = "{ADMIN_TOKEN}"')
+    node.config.write_text(
+        usual.replace(ADMIN_TOKEN, FROM_A_GUIDE) + f'metrics_token_file = "{file}"\n'
+    )
+    with node.running(lay_out=False):
+        assert status(node, "/v2/ListBuckets", FROM_A_GUIDE) == 403
+        for token in (FROM_A_GUIDE, "${METRICS_TOKEN}", ""):
+            assert status(node, "/metrics", token) == 403
+        assert "admin_token is ignored: its value is a placeholder" in node.log.read_text()
+        assert subjects(node, "placeholder_setting") == ["admin_token", "metrics_token"]
+        troubles = run(node, "troubles")
+        assert troubles.returncode == 1 and "ignores admin_token" in troubles.stdout
+        assert "openssl rand -hex 32" in troubles.stdout
+        node.cli("backup", "create", str(tmp_path / "backup"))
+    restored = tmp_path / "restored"
+    restore = ["-c", restored / "garage.toml", "backup", "restore", tmp_path / "backup"]
+    subprocess.run([*PROGRAM, *restore, "--into", restored], check=True)
+    copy = NodeProcess(tmp_path)
+    copy.config, copy.s3_port, copy.admin_port = restore[1], node.s3_port, node.admin_port
+    with copy.running(lay_out=False):
+        assert status(copy, "/metrics", "") == 403
+    node.config.write_text(usual)
+    with node.running(lay_out=False):
+        assert status(node, "/v2/ListBuckets", ADMIN_TOKEN) == 200
+        assert subjects(node, "placeholder_setting") == []
+
+
+def test_no_first_key_is_made_of_a_placeholder(tmp_path):
+    node = VolumeProcess(tmp_path)
+    node.root_key = Key("admin", "${MINIO_ROOT_PASSWORD}")
+    with node.running(lay_out=False), node.s3_client(node.root_key, "us-east-1") as client:
+        assert client.call("PUT", "photos").status == 403
+        assert subjects(node, "placeholder_setting") == ["MINIO_ROOT_PASSWORD"]
+    node.root_key = Key("admin", "a secret that the owner chose")
+    with node.running(lay_out=False), node.s3_client(node.root_key, "us-east-1") as client:
+        assert client.call("PUT", "photos").status == 200
+        assert subjects(node, "placeholder_setting") == []
+
+
+def test_no_default_key_is_made_of_a_placeholder(tmp_path):
+    node = NodeProcess(tmp_path)
+    variables = {"GARAGE_DEFAULT_ACCESS_KEY": "app", "GARAGE_DEFAULT_SECRET_KEY": FROM_A_GUIDE}
+    command = [*node._command(), "server", "--single-node", "--default-access-key"]
+    with node, node.log.open("w") as log:
+        node.process = subprocess.Popen(command, env=os.environ | variables, stderr=log)
+        until(lambda: "is ready" in node.log_tail(), process=node.process, log=node.log_tail)
+        assert node.asked("ListKeys") == []
+        assert subjects(node, "placeholder_setting") == ["GARAGE_DEFAULT_SECRET_KEY"]
+
+
+def test_an_imported_key_and_a_new_passphrase_are_refused(tmp_path):
+    backup = tmp_path / "backup"
+    with NodeProcess(tmp_path).running() as node:
+        refused = run(node, "key", "import", "--yes", "app", "$APP_SECRET")
+        assert refused.returncode == 1 and "placeholder" in refused.stderr
+        assert node.asked("ListKeys") == []
+        create = ("backup", "create", backup, "--encrypt")
+        refused = run(node, *create, GARAGE_BACKUP_PASSPHRASE="$(cat /etc/backup.key)")
+        assert refused.returncode == 1 and "placeholder" in refused.stderr
+        good = {"GARAGE_BACKUP_PASSPHRASE": "seven green lanterns at the gate"}
+        assert run(node, *create, **good).returncode == 0
+        change = ("backup", "passphrase", backup)
+        for is_scheduled in (False, True):
+            if is_scheduled:
+                assert not run(node, "backup", "schedule", backup, "--every=1d", **good).returncode
+            refused = run(node, *change, GARAGE_BACKUP_NEW_PASSPHRASE="${NEW}", **good)
+            assert refused.returncode == 1 and "placeholder" in refused.stderr
+            assert run(node, "backup", "verify", backup, **good).returncode == 0
+
+
+@pytest.mark.parametrize("line", ['secret = "$APP_SECRET"', 'secret_env = "UNEXPANDED"'])
+def test_provisioning_creates_nothing_with_a_placeholder(tmp_path, line):
+    file = tmp_path / "users.toml"
+    file.write_text(f"[buckets.photos]\n[users.app]\n{line}\n")
+    with NodeProcess(tmp_path).running() as node:
+        pass
+    done = run(node, "server", GARAGE_LITE_PROVISION_FILE=str(file), UNEXPANDED=FROM_A_GUIDE)
+    assert done.returncode == 1 and "users.app: the secret is a placeholder" in done.stderr
+    with node.running(lay_out=False):
+        assert node.asked("ListKeys") == node.asked("ListBuckets") == []
+
+
+def test_a_key_of_an_older_release_keeps_working_and_is_reported(tmp_path, monkeypatch):
+    file, key = tmp_path / "users.toml", Key("app", "$APP_SECRET")
+    file.write_text(f'[users.app]\nsecret = "{key.secret_key}"\npolicies = ["readwrite"]\n')
+    monkeypatch.setenv("GARAGE_LITE_PROVISION_FILE", str(file))
+    node = NodeProcess(tmp_path)
+    (release,) = (each for each in RELEASES if version_of(each) == "0.5.0")
+    with monkeypatch.context() as released:
+        released.chdir(extract_release(release, tmp_path / "old", ["garage_lite"]))
+        released.setenv("PYTHONPATH", os.getcwd())
+        with node.running():
+            until(lambda: "file is applied" in node.log.read_text(), log=node.log_tail)
+    with node.running(lay_out=False), node.s3_client(key) as client:
+        assert client.call("PUT", "photos").status == 200
+        assert subjects(node, "placeholder_key") == ["app"]
+        node.cli("key", "set", "app", "--expires-in", "1s")
+        until(lambda: not subjects(node, "placeholder_key"))
