@@ -9,6 +9,7 @@ from typing import Final
 
 RELEASED: Final = {
     "appliance.card": "appliance",
+    "appliance.console_addresses": "appliance appliance.main",
     "appliance.disk_watch": "appliance appliance.main",
     "appliance.main": "appliance",
     "appliance.mdns": "surroundings",

@@ -2,6 +2,7 @@
 uses `join` and `restore`.
 
     main              starts the console, and the node once it is configured
+    console_addresses the console's ports, and when port 80 is one of them
     setup_notice      publishes the setup code until the appliance is claimed
     card              the setup code on the memory card
     data_locations    suggests and tests directories for the node's data

@@ -21,7 +21,7 @@ import re
 import socket
 import sys
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
@@ -29,6 +29,7 @@ from garage_lite.appliance.alerts import ApplianceAlerts
 from garage_lite.appliance.backup_restore import BackupRestore
 from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.appliance.card_copy import CardCopier
+from garage_lite.appliance.console_addresses import ADMIN_PORT, open_console, without_lost_port
 from garage_lite.appliance.data_locations import (
     DATA,
     METADATA,
@@ -73,7 +74,6 @@ from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import coded
-from garage_lite.core.wire.address import parse_address, without_scheme
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import Node
 from garage_lite.outgoing.settings import use_settings
@@ -122,9 +122,9 @@ class ApplianceOptions:
     """Startup options of an appliance."""
 
     directory: str
-    console: Sequence[str] = ("[::]:3903", "[::]:80")
-    """The console's listen addresses. The first is required. The others are skipped if they are in
-    use."""
+    console: Sequence[str] = (ADMIN_PORT,)
+    """The console's listen addresses. The first is required, and the others are skipped if they
+    can't be opened."""
     s3: str = "[::]:3900"
     rpc: str = "[::]:3901"
     web: str = "[::]:3902"
@@ -203,7 +203,8 @@ async def _serve(
     async with contextlib.AsyncExitStack() as stop:
         await stop.enter_async_context(taking_updates(console))
         console_listeners = ConsoleListeners(console)
-        await _open_console(stop, console_listeners, options.console)
+        opened = await stop.enter_async_context(open_console(console_listeners, options.console))
+        options = replace(options, console=opened)  # The wizard writes these into garage.toml.
         await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
         appliance = Appliance(options, console_listeners, notifier, stopping.restart, alerts)
         await appliance.load_old_data()
@@ -239,23 +240,6 @@ async def _serve(
         log.info("Stopping")
         notifier.stopping()
     await console.flush()
-
-
-async def _open_console(
-    stop: contextlib.AsyncExitStack, console_listeners: ConsoleListeners, addresses: Sequence[str]
-) -> None:
-    """Open the console's listeners. Raises ConfigError, or CannotListen for the first address
-    only."""
-    for number, text in enumerate(addresses):
-        try:
-            address = str(parse_address(without_scheme(text)))
-            await stop.enter_async_context(console_listeners.listen(address))
-        except ValueError as error:
-            raise ConfigError(f"{text}: {error}") from error
-        except CannotListen as error:
-            if not number:
-                raise
-            log.warning("The console can't listen on one of its addresses: %s", error.message)
 
 
 class Appliance:
@@ -607,6 +591,9 @@ class Appliance:
 
     async def _start(self, config: Config) -> Node:
         """Start the node and its listeners. Raises GarageLiteError or OSError."""
+        for warning in config.warnings:
+            log.warning("%s", warning)
+        config = without_lost_port(config, self._console_listeners)
         stop = contextlib.AsyncExitStack()
         try:
             with explaining(config.metadata_dir):

@@ -37,7 +37,8 @@ def path(tmp_path):
     first = tmp_path / "first"
     (first / "data").mkdir(parents=True)
     (first / "data" / MARKER_NAME).write_text(marker_text(bytes(16), "aa"))
-    text = garage_toml(SetupPlan(str(first), 1, "home"), ApplianceOptions(str(tmp_path)), True)
+    options = ApplianceOptions(str(tmp_path), console=("[::]:3903", "[::]:80"))
+    text = garage_toml(SetupPlan(str(first), 1, "home"), options, True)
     (tmp_path / "garage.toml").write_text(text)
     return tmp_path / "garage.toml"
 

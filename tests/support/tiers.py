@@ -96,6 +96,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     "power-cuts": ("tests/durability",),
     "packages": (
         "tests/packaging/test_bootstrap.py",
+        "tests/packaging/test_changelog.py",
         "tests/packaging/test_container.py",
         "tests/packaging/test_repository.py",
     ),
@@ -133,6 +134,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "applications": ("tests/clients",),
     "medium": (
+        "tests/appliance/test_default_ports.py",
         "tests/appliance/test_mdns.py",
         "tests/appliance/test_old_data.py",
         "tests/cli/test_accounts.py",
@@ -172,6 +174,7 @@ RULES: Final[dict[str, tuple[str, ...]]] = {
         "tests/server/test_default_bucket.py",
         "tests/server/test_doctor.py",
         "tests/server/test_main.py",
+        "tests/server/test_placeholder_secrets.py",
         "tests/services/backup/destinations/test_s3.py",
         "tests/services/backup/test_cluster.py",
         "tests/services/backup/test_engine.py",
@@ -353,6 +356,7 @@ SELECTION: Final = (
     "tests/disks/test_replace_commands.py::test_an_appliance_without_systemd_adds_replaces_and_removes",
     "tests/packaging/test_boot.py",
     "tests/packaging/test_github.py::test_one_tag_gives_downloads_that_work",
+    "tests/packaging/test_github.py::test_one_tag_gives_an_image_that_anyone_can_pull",
     "tests/packaging/test_signing.py::test_only_the_offline_key_changes_keys",
     "tests/appliance/test_new_card.py::test_a_new_card_gets_everything_back_from_the_old_disk",
     "tests/services/auto_update/test_service.py",

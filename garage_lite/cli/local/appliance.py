@@ -20,19 +20,19 @@ def appliance(context: Context) -> int:
     from garage_lite.cli.local.server import prepare_process
 
     prepare_process(context)
-    from garage_lite.appliance.main import ApplianceOptions, run_appliance
+    from garage_lite.appliance.console_addresses import default_addresses
+    from garage_lite.appliance.main import CONFIG_NAME, ApplianceOptions, run_appliance
 
     values = context.values
     given = {name: values[name] for name in ("s3", "rpc", "web", "caretaker") if values[name]}
-    if values["console"]:
-        given["console"] = tuple(values["console"])
+    directory = os.path.abspath(values["directory"] or DIRECTORY)
+    config_path = f"{directory}/{CONFIG_NAME}"
+    given["console"] = tuple(values["console"] or default_addresses(LocalFiles(), config_path))
     if values["code_file"]:
         given["code_files"] = tuple(os.path.abspath(path) for path in values["code_file"])
     if values["card"]:
         given["card"] = os.path.abspath(values["card"])
-    return run_appliance(
-        ApplianceOptions(os.path.abspath(values["directory"] or DIRECTORY), **given)
-    )
+    return run_appliance(ApplianceOptions(directory, **given))
 
 
 def setup_code(context: Context) -> None:

@@ -57,6 +57,8 @@ class ConsoleListeners:
         self.console = console
         self.ports: dict[str, int] = {}
         """The open TCP ports, by requested address."""
+        self.unavailable: set[str] = set()
+        """The optional addresses that an appliance could not open when it started."""
         self._schemes: dict[str, str] = {}
         self._files = LocalFiles()
         self.http_port = 80

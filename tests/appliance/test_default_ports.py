@@ -1,0 +1,103 @@
+"""The manual's `garage-lite appliance -d DIR`, with its default ports, in a network namespace."""
+
+import contextlib
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.cluster.machines import machines, require_namespaces
+from tests.support.process import PROGRAM
+from tests.support.waiting import until
+
+WITHOUT_LOW_PORTS = ("setpriv", "--bounding-set=-net_bind_service")
+"""Like another user, root then can't open port 80, but can still read the source tree."""
+
+
+class Host:
+    def __init__(self, machine, folder):
+        self.prefix, self.folder, self.log = machine.prefix, folder, folder / "log"
+
+    def curl(self, port, path, *options):
+        jar = ("-b", self.folder / "cookies", "-c", self.folder / "cookies")
+        url = f"http://127.0.0.1:{port}"
+        curl = [*self.prefix, "curl", "-sL", "--noproxy", "*", *jar, "-H", f"Origin: {url}"]
+        return subprocess.run([*curl, *options, url + path], capture_output=True, text=True).stdout
+
+    @contextlib.contextmanager
+    def _running(self, *command, log):
+        with log.open("w") as file:
+            process = subprocess.Popen([*self.prefix, *command], stdout=file, stderr=file)
+        try:
+            yield process
+        finally:
+            process.terminate()
+            process.wait(30)
+
+    @contextlib.contextmanager
+    def web_server(self):
+        command = (sys.executable, "-m", "http.server", "80", "--directory", self.folder)
+        log = self.folder / "web.log"
+        with self._running(*command, log=log) as process:
+            until(lambda: self.port_80() == "web server", process=process, log=log.read_text)
+            yield
+
+    @contextlib.contextmanager
+    def appliance(self, *prefix):
+        """Provide an appliance whose node runs. At its first start, go through the wizard."""
+        is_new, text = not (self.folder / "box").exists(), self.log.read_text
+        command = (*prefix, *PROGRAM, "appliance", "-d", self.folder / "box")
+        with self._running(*command, log=self.log) as process:
+            if is_new:
+                until(lambda: "Setup code" in text(), process=process, log=text)
+                self._set_up(re.search(r"Setup code: (\S+)", text())[1])
+            until(lambda: re.search("is ready|failed to start", text()), process=process, log=text)
+            assert "<Error>" in self.curl(3900, "/"), text()
+            yield
+
+    def _set_up(self, code):
+        for page, fields in (
+            ("claim", f"code={code}&password=seven+green+lanterns"),
+            ("storage", f"place={self.folder}/box/storage"),
+            ("cluster", "cluster=new"),
+            ("place", "name=box&zone=home"),
+        ):
+            shown = self.curl(3903, f"/setup/{page}", "--data", fields)
+            assert "could not start" not in shown
+
+    def port_80(self):
+        page = self.curl(80, "/")
+        return "web server" if "Directory listing" in page else page and "console"
+
+
+@pytest.fixture
+def host(tmp_path):
+    require_namespaces()
+    with machines(1) as (machine,):
+        yield Host(machine, tmp_path)
+
+
+def test_without_root(host):
+    for _ in range(2):
+        with host.appliance(*WITHOUT_LOW_PORTS):
+            assert not host.port_80()
+    assert ":80" not in host.log.read_text(), "a restart must not warn about that port again"
+
+
+def test_beside_a_web_server_that_starts_later_after_a_restart(host):
+    with host.web_server(), host.appliance():
+        assert host.port_80() == "web server"
+    with host.appliance(), host.web_server():
+        assert host.port_80() == "web server"
+
+
+def test_root_keeps_a_free_port_80_and_starts_without_it_if_it_is_taken_later(host):
+    for _ in range(2):
+        with host.appliance():
+            assert host.port_80() == "console"
+    with host.web_server(), host.appliance():
+        assert "skips an address" in host.log.read_text()
+    (host.folder / "box/storage").rename(host.folder / "unplugged")
+    with host._running(*PROGRAM, "appliance", "-d", host.folder / "box", log=host.log) as process:
+        until(lambda: host.port_80() == "console", process=process, log=host.log.read_text)
