@@ -36,7 +36,7 @@ from builders.cache import Cache
 from selftest import family
 
 SUITES: Final = ("bookworm", "trixie")
-PACKAGES: Final = ("systemd-sysv", "curl", "ca-certificates", "avahi-daemon")
+PACKAGES: Final = ("systemd-sysv", "curl", "ca-certificates", "avahi-daemon", "nginx-light")
 BOOT_SECONDS_MAX: Final = 180
 ANSWER_SECONDS_MAX: Final = 180
 EXPOSURE_MAX: Final = 1.5
@@ -51,6 +51,7 @@ BACKUP: Final = "/mnt/garage-backup"
 SOURCE: Final = f"deb [trusted=yes] file:/opt/apt {repository.SUITE} {repository.COMPONENT}\n"
 BROKEN: Final = "#!/bin/sh\nexit 1\n"
 SETTING: Final = "GARAGE_LITE_LOG=info"
+INSTRUCTIONS: Final = environment.ROOT / "garage_lite/web/manual/install.md"
 
 
 class Failure(Exception):
@@ -401,13 +402,75 @@ def check_end(root: Path, stored: Stored) -> None:
         print("  removed and purged; data went only when asked", flush=True)
 
 
+def check_web_server(root: Path, old: Path | None) -> None:
+    """The package leaves port 80 to nginx, also after a restart. The manual's commands move it."""
+    section = INSTRUCTIONS.read_text().partition("### Port 80")[2].partition("\n#")[0]
+    leave_port_80, take_port_80 = re.findall(r"```sh\n(.*?)```", section, re.S)
+
+    def require_site(box: Box, when: str) -> None:
+        page = box.until(ANSWER_SECONDS_MAX, "curl", "-fsSL", f"{CONSOLE}:3903/")
+        _require("Garage Lite" in page, f"port 3903 shows {page[:300]}")
+        box.run("systemctl", "start", "nginx")
+        page = box.run("curl", "-fsSL", f"{CONSOLE}/")
+        _require("Welcome to nginx" in page, f"{when}, port 80 shows {page[:300]}")
+
+    def purge(box: Box) -> None:
+        box.run("dpkg", "--purge", "garage-lite", GARAGE_LITE_PURGE_DATA="yes")
+
+    with watched(root) as box:
+        box.run("systemctl", "enable", "nginx")
+        box.run("dpkg", "--install", "/opt/older.deb")
+        require_site(box, "after an installation while nginx was stopped")
+        box.run("dpkg", "--install", "/opt/newer.deb")
+    with watched(root) as box:
+        require_site(box, "after an update and a restart")
+        box.run("systemctl", "stop", "nginx")
+        box.run("sh", "-ec", take_port_80)
+        check_installed(box)
+        box.run("dpkg", "--install", "/opt/newer.deb")
+        check_installed(box)
+        box.run("sh", "-ec", leave_port_80)
+        require_site(box, "after giving the port back")
+        purge(box)
+        # From here on, nginx stands for a program that dpkg does not know, such as a container.
+        box.run("sed", "-i", "/^Provides: httpd/d", "/var/lib/dpkg/status")
+        box.run("dpkg", "--install", "/opt/released.deb" if old else "/opt/newer.deb", check=False)
+        box.run("dpkg", "--install", "/opt/newer.deb")
+    with watched(root) as box:
+        require_site(box, "beside a program that only listens there")
+        purge(box)
+        if old:
+            box.run("systemctl", "disable", "--now", "nginx")
+            box.run("dpkg", "--install", "/opt/released.deb")
+            box.run("dpkg", "--install", "/opt/newer.deb")
+            check_installed(box)
+    if old:
+        with watched(root) as box:
+            check_installed(box)
+    print("  leaves port 80 to a web server, and keeps it where it had it", flush=True)
+
+
+def _hide_web_server(root: Path) -> str:
+    """Make the root look like one without nginx. Returns what dpkg knew about its packages."""
+    status = root / "var/lib/dpkg/status"
+    known = status.read_text()
+    status.write_text(re.sub(r"(?m)^Provides: httpd.*\n", "", known))
+    (root / "etc/systemd/system/multi-user.target.wants/nginx.service").unlink()
+    return known
+
+
 def _require(holds: bool, what: str) -> None:
     if not holds:
         raise Failure(what)
 
 
-def try_on(suite: str, package: Path, key: Path | None, cache: Cache | None) -> None:
-    """Run all checks on one Debian release. Without a `key` to sign them, skip the updates."""
+def try_on(
+    suite: str, package: Path, key: Path | None, cache: Cache | None, old: Path | None = None
+) -> None:
+    """Run all checks on one Debian release. Without a `key` to sign them, skip the updates.
+
+    `old` is the package of an earlier release.
+    """
     arch = ARCHITECTURES[package.stem.rpartition("_")[2]]
     with tempfile.TemporaryDirectory(prefix="garage-lite-install-") as name:
         root = Path(name) / suite
@@ -433,8 +496,13 @@ def try_on(suite: str, package: Path, key: Path | None, cache: Cache | None) -> 
                 made = repacked(package, Path(name), version, BROKEN if update == "broken" else "")
                 _, signed = release.sign_files([made], key, version, since=release.FIRST_VERSION)
                 shutil.copy(signed, root / "opt" / f"{update}.update")
+        if old is not None:
+            shutil.copy(old, root / "opt" / "released.deb")
+        with_web_server = _hide_web_server(root)
         try:
             check_end(root, check_updates(root))
+            (root / "var/lib/dpkg/status").write_text(with_web_server)  # The package is purged.
+            check_web_server(root, old)
         except Failure as failure:
             raise SystemExit(f"{package.name} on {suite}: {failure}") from failure
 
@@ -444,6 +512,7 @@ def main() -> None:
     parser.add_argument("package", type=Path)
     parser.add_argument("--suite", choices=SUITES, action="append")
     parser.add_argument("--key", type=Path, help="of the package's updates")
+    parser.add_argument("--old", type=Path, help="an earlier release's package, to update from")
     parser.add_argument("--cache", action="store_true", help="reuse a Debian of up to a week ago")
     arguments = parser.parse_args()
     roots.require_root()
@@ -452,7 +521,7 @@ def main() -> None:
         raise SystemExit("systemd-nspawn is not here and can't be installed")
     cache = Cache() if arguments.cache else None
     for suite in arguments.suite or SUITES:
-        try_on(suite, arguments.package.resolve(), arguments.key, cache)
+        try_on(suite, arguments.package.resolve(), arguments.key, cache, arguments.old)
     print(f"{arguments.package.name} installs, upgrades and goes as it should")
 
 
