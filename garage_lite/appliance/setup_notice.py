@@ -16,6 +16,7 @@ from typing import Final
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.disk.fs.interfaces import home_network
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.card import PROBLEM_NAME
 from garage_lite.core.text.released import SETUP_CODE
 from garage_lite.core.wire.address import url_of
 from garage_lite.web.console.state.context import Console
@@ -25,14 +26,20 @@ log = logging.getLogger(__name__)
 HOSTS_MAX: Final = 5
 POLL_SECONDS: Final = 5.0
 """Interval between checks of the machine's addresses and of whether it has been claimed."""
+_NO_NETWORK: Final = (
+    "  This box has no network yet. Connect a cable to your router. If you entered\n"
+    f"  a Wi-Fi network on the card, read the card's file {PROBLEM_NAME}.\n"
+    "\n"
+)
 
 
-def notice_text(code: str, hosts: Sequence[str], port: int) -> str:
+def notice_text(code: str, hosts: Sequence[str], port: int, *, has_network: bool = True) -> str:
     """Return the instructions for a first-time user. `hosts` holds host names and IP addresses."""
     addresses = "".join(f"    {url_of(host, port)}/\n" for host in hosts[:HOSTS_MAX])
     return (
         "Garage Lite is ready to be set up.\n"
         "\n"
+        f"{'' if has_network else _NO_NETWORK}"
         "  Open one of these addresses on a computer or phone on the same network:\n"
         f"{addresses}\n"
         f"  {SETUP_CODE}{code}\n"
@@ -53,10 +60,11 @@ async def publishing_setup_notice(
 
     def refresh(before: str) -> str:
         code = console.account.setup_code()
-        hosts = list(home_network(files).hosts)
+        network = home_network(files)
+        hosts, has_network = list(network.hosts), bool(network.hosts or network.vpn_hosts)
         if console.mdns is not None:
             hosts.insert(0, console.mdns.host or f"{console.mdns.wanted}.local")
-        text = "" if code is None else notice_text(code, hosts, port)
+        text = "" if code is None else notice_text(code, hosts, port, has_network=has_network)
         if text == before:
             return text
         if text:

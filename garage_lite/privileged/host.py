@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
 import logging
-import re
 from typing import Final
 
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.wifi import with_network
 from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.disks import UNITS
 from garage_lite.privileged.protocol import RESPONSE_BYTES_MAX, Refused
@@ -26,7 +25,6 @@ WantedBy=sys-subsystem-net-devices-%i.device
 """
 """A drop-in that starts wpa_supplicant when its adapter appears. If it were started at boot, the
 network and the node would wait for an adapter that has been unplugged."""
-NETWORKS_MAX: Final = 8
 _SYSTEM_UPDATE_UNITS: Final = (
     "--unit=apt-daily-upgrade",
     "--unit=garage-lite-repair",
@@ -48,8 +46,6 @@ SAVED_SECTIONS: Final = {
 PSTORE: Final = "/var/lib/systemd/pstore"
 """Where systemd keeps, for two weeks, the kernel's last messages that a PC's firmware has saved."""
 PANIC_BYTES_MAX: Final = 12 * KIB
-_BLOCK: Final = re.compile(r"^network=\{\n.*?^\}\n", re.MULTILINE | re.DOTALL)
-_COUNTRY: Final = re.compile(r"^country=.*\n", re.MULTILINE)
 
 
 class HostControl:
@@ -165,23 +161,3 @@ def newest_lines(text: str, size_max: int) -> str:
             kept.pop()
             break
     return "".join(reversed(kept))
-
-
-def with_network(text: str, network: str, passphrase: str, country: str) -> str:
-    """Return the wpa_supplicant.conf(5) text with a network added at the highest priority.
-
-    The file stores the derived key instead of the passphrase, which may also be used elsewhere. The
-    network name is hex-encoded, so that it cannot be interpreted as configuration syntax.
-    """
-    name = network.encode()
-    access = "key_mgmt=NONE"
-    if passphrase:
-        key = hashlib.pbkdf2_hmac("sha1", passphrase.encode(), name, 4096, 32)
-        access = f"psk={key.hex()}"
-    block = f"network={{\n\tscan_ssid=1\n\tssid={name.hex()}\n\t{access}\n\tpriority=1\n}}\n"
-    known = [each.replace("\tpriority=1\n", "") for each in _BLOCK.findall(text)]
-    kept = [each for each in known if each != block.replace("\tpriority=1\n", "")]
-    others = _BLOCK.sub("", text)
-    if country:
-        others = f"country={country}\n{_COUNTRY.sub('', others)}"
-    return "".join([others, block, *kept[: NETWORKS_MAX - 1]])

@@ -305,7 +305,6 @@ def check_first_start(box: Box) -> str:
     box.until_notice()
     require(box.run("cat /etc/hostname") == NAME, "the name on the card was not taken")
     require(re.fullmatch(r"[0-9a-f]{32}", box.run("cat /etc/machine-id")) is not None, "no id")
-    require("correct horse" not in box.run("cat /boot/firmware/*.toml"), "a secret is on the card")
     wifi = box.run("stat -c %a /etc/wpa_supplicant/*.conf; cat /etc/wpa_supplicant/*.conf")
     require(wifi.startswith("600\n") and "Café".encode().hex() in wifi, f"the Wi-Fi's file: {wifi}")
     require(box.run("grep -c ':[$]' /etc/shadow || true") == "0", "somebody has a password")
@@ -320,11 +319,35 @@ def check_first_start(box: Box) -> str:
     addresses = re.findall(r"http://(\S+)/", card)
     require(addresses[0] == f"{NAME}.local" and len(addresses) > 1, f"found at {addresses}")
     check_system(box)
-    box.run(START_ROUTER.format(network="Café", password="correct horse"))
-    box.run(AWAIT_WIFI)
+    check_card_wifi(box)
     told = box.run("journalctl -b -u avahi-daemon --no-pager")
     require(f"Host name is {NAME}.local" in told and "conflict" not in told, f"avahi: {told}")
     return code
+
+
+def check_card_wifi(box: Box) -> None:
+    """The card says why the box has not joined, and loses the password once it has."""
+    file = "/boot/firmware/garage-lite.toml"
+
+    def await_report(cause: str) -> None:
+        report = "sleep 5; cat /boot/firmware/garage-lite-problem.txt || true"
+        box.until(f"the card says {cause!r}", lambda: cause in box.run(report))
+        require("horse" in box.run(f"cat {file}"), "the card lost settings that have not worked")
+
+    def correct(wrong: str, right: str) -> None:
+        """Restarting the service that reads the card stands for a restart of the box."""
+        box.run(f"sed -i 's/{wrong}/{right}/' {file} && systemctl restart garage-lite-settings")
+
+    await_report("no Wi-Fi adapter")
+    box.run(START_ROUTER.format(network="Café upstairs", password="purple horse"))
+    await_report('no Wi-Fi network of this name. It sees "Café upstairs"')
+    correct('"Café"', '"Café upstairs"')
+    await_report("password is probably wrong")
+    correct("correct horse", "purple horse")
+    card = "sleep 5; cat /boot/firmware/garage-lite*"
+    box.until("the card is cleared", lambda: not re.search("horse|Problems in", box.run(card)))
+    box.run(AWAIT_WIFI)
+    print("  the card explains each Wi-Fi mistake, and is cleared once the box joins", flush=True)
 
 
 def check_system(box: Box) -> None:
@@ -346,7 +369,8 @@ def check_system(box: Box) -> None:
     box.run("test /etc/machine-id -nt /usr/lib/clock-epoch")
     # The Raspberry Pi's Wi-Fi firmware. Its package also covers many PCs.
     box.run("test -e /usr/lib/firmware/brcm/brcmfmac43455-sdio.bin")
-    box.run("smartctl --version")
+    box.run("smartctl --version && ethtool --version && lsusb")
+    box.run("udevadm verify --no-style /etc/udev/rules.d/*garage-lite*")
     lid = box.run(
         "busctl get-property org.freedesktop.login1 /org/freedesktop/login1"
         " org.freedesktop.login1.Manager HandleLidSwitch"

@@ -3,36 +3,44 @@
 
 Any computer can write that file, so a box without a screen gets its Wi-Fi and its SSH key this way.
 Applied settings are removed from the file. Other lines stay, and a second file says what is wrong
-with them. Besides the standard library, this may import only `garage_lite.core.text`, which
+with them. The Wi-Fi's settings count as applied once the box has joined that network, for which
+garage-lite-wifi.service runs this program with the argument `await-wifi`.
+
+Besides the standard library, this may import only `garage_lite.core.text`, which
 `system.package_files` copies beside it.
 """
 
 from __future__ import annotations
 
-import hashlib
+import itertools
 import os
 import shutil
 import socket
 import subprocess
 import sys
+import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from garage_lite.core.text.card import NAME, PROBLEM_NAME, Settings, Wifi, parse, report
+from garage_lite.core.text.card import NAME, PROBLEM_NAME, Problem, Settings, parse, report
+from garage_lite.core.text.wifi import (
+    Wifi,
+    has_joined,
+    networks_in_range,
+    why_not_joined,
+    with_network,
+    without_other_keys,
+)
 
 CARD: Final = Path("/boot/firmware")
 WIRELESS: Final = "wlan0"
 TEMPLATE: Final = Path(__file__).resolve().with_name(NAME)
-
-
-def supplicant(wifi: Wifi) -> str:
-    """The file of wpa_supplicant. It holds the network's key and not the password, which may be
-    used elsewhere."""
-    name = wifi.ssid.encode()
-    key = hashlib.pbkdf2_hmac("sha1", wifi.password.encode(), name, 4096, 32).hex()
-    access = f"psk={key}" if wifi.password else "key_mgmt=NONE"
-    country = f"country={wifi.country}\n" if wifi.country else ""
-    return f"{country}network={{\n\tscan_ssid=1\n\tssid={name.hex()}\n\t{access}\n}}\n"
+SUPPLICANT: Final = f"etc/wpa_supplicant/wpa_supplicant-{WIRELESS}.conf"
+CONTROL: Final = "/run/wpa_supplicant"
+POLL_SECONDS: Final = 5
+PATIENCE_SECONDS: Final = 60
+"""How long joining may take before the card reports a failure. It normally takes a few seconds."""
 
 
 def apply(settings: Settings, root: Path) -> None:
@@ -43,8 +51,7 @@ def apply(settings: Settings, root: Path) -> None:
     if settings.ssh_key:
         _write(root / "etc/ssh/authorized_keys", f"{settings.ssh_key}\n", 0o600)
     if settings.wifi:
-        file = root / f"etc/wpa_supplicant/wpa_supplicant-{WIRELESS}.conf"
-        _write(file, supplicant(settings.wifi), 0o600)
+        _add_network(root / SUPPLICANT, settings.wifi)
     if settings.no_uas:
         _write(root / "etc/garage-lite-no-uas", f"{settings.no_uas}\n", 0o644)
     data = root / "var/lib/garage-lite"
@@ -54,6 +61,12 @@ def apply(settings: Settings, root: Path) -> None:
         for path in (data, data / "setup-code"):
             shutil.chown(path, "garage-lite", "garage-lite")
     os.sync()
+
+
+def _add_network(file: Path, wifi: Wifi) -> None:
+    text = with_network(file.read_text() if file.exists() else "", *wifi)
+    control = f"ctrl_interface={CONTROL}\n"  # for `_ask_supplicant`
+    _write(file, text if control in text else control + text, 0o600)
 
 
 def _write(path: Path, text: str, mode: int) -> None:
@@ -68,29 +81,86 @@ def _write(path: Path, text: str, mode: int) -> None:
 
 
 def apply_card(card: Path, root: Path) -> tuple[Settings, str]:
-    """Apply the card's usable settings and remove them from it. Return them, and the report on the
-    other lines, which is "" if there are none."""
-    settings, problems, remainder = parse((card / NAME).read_bytes())
-    text = report(problems) if problems else ""
-    if settings != Settings():
-        apply(settings, root)
-    if problems:
-        _write(card / PROBLEM_NAME, text, 0o600)
-    else:
-        (card / PROBLEM_NAME).unlink(missing_ok=True)
-    if settings != Settings():
-        _write(card / NAME, remainder if problems else TEMPLATE.read_text(), 0o600)
+    """Apply the card's usable settings, and remove all but the Wi-Fi's from it. Return them, and
+    the report on the other lines, which is "" if there are none."""
+    found = parse((card / NAME).read_bytes())
+    if found.settings != Settings():
+        apply(found.settings, root)
+    text = _write_report(card, found.problems)
+    has_applied_others = found.settings._replace(wifi=None) != Settings()
+    if has_applied_others:
+        has_lines_left = bool(found.problems or found.settings.wifi)
+        _write(card / NAME, found.remainder if has_lines_left else TEMPLATE.read_text(), 0o600)
     os.sync()  # The user may pull the plug to read the card.
-    return settings, text
+    return found.settings, text
+
+
+def _write_report(card: Path, problems: Sequence[Problem]) -> str:
+    if not problems:
+        (card / PROBLEM_NAME).unlink(missing_ok=True)
+        return ""
+    text = report(problems)
+    _write(card / PROBLEM_NAME, text, 0o600)
+    return text
+
+
+def await_wifi(card: Path, root: Path) -> None:
+    """Wait until the box has joined the card's network, and then remove its settings from the card.
+
+    If that takes long, the card says why. The wait goes on, because the router may start later.
+    """
+    content = (card / NAME).read_bytes()
+    found = parse(content)
+    wifi = found.settings.wifi
+    if wifi is None:
+        return
+    in_range: dict[bytes, str] = {}
+    reported = None
+    for attempt in itertools.count(1):
+        time.sleep(POLL_SECONDS)
+        status = _ask_supplicant("status")
+        if (card / NAME).read_bytes() != content:
+            return  # The owner has edited the file, and the next start applies it.
+        if has_joined(wifi, (root / SUPPLICANT).read_text(), status):
+            break
+        # wpa_supplicant stops scanning on another network, so a network that it has seen is kept.
+        if wifi.ssid.encode() not in in_range:
+            in_range = networks_in_range(_ask_supplicant("scan_results")) or in_range
+        setting, cause = why_not_joined(wifi, in_range if status else None)
+        # The other networks in range come and go. That is no reason to write to the card again.
+        state = (bool(status), wifi.ssid.encode() in in_range)
+        if attempt * POLL_SECONDS >= PATIENCE_SECONDS and state != reported:
+            line = found.wifi_lines.get(setting, found.wifi_lines["ssid"])
+            _write_report(card, sorted([*found.problems, Problem(line, setting, cause)]))
+            os.sync()
+            print(cause, flush=True)
+            reported = state
+    _write(root / SUPPLICANT, without_other_keys((root / SUPPLICANT).read_text(), wifi), 0o600)
+    problems = [each for each in found.problems if each.setting not in ("ssid", "password")]
+    _write(card / NAME, found.remainder_after_joining if problems else TEMPLATE.read_text(), 0o600)
+    _write_report(card, problems)
+    os.sync()
+
+
+def _ask_supplicant(request: str) -> str:
+    """Return the answer of wpa_supplicant, or "" if it does not run, as without an adapter."""
+    command = ["wpa_cli", "-p", CONTROL, "-i", WIRELESS, request]
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace")
+    return "" if done.returncode else done.stdout
 
 
 def main() -> None:
+    if sys.argv[1:] == ["await-wifi"]:
+        await_wifi(CARD, Path("/"))
+        return
     settings, problems = apply_card(CARD, Path("/"))
     if settings.hostname:
         socket.sethostname(settings.hostname)
-    if settings.wifi and Path("/sys/class/net", WIRELESS).exists():  # else it does when it appears
-        unit = f"wpa_supplicant@{WIRELESS}.service"
-        subprocess.run(["systemctl", "restart", "--no-block", unit], check=True)
+    if settings.wifi:
+        units = ["garage-lite-wifi.service"]
+        if Path("/sys/class/net", WIRELESS).exists():  # Otherwise udev starts it with the adapter.
+            units.insert(0, f"wpa_supplicant@{WIRELESS}.service")
+        subprocess.run(["systemctl", "restart", "--no-block", *units], check=True)
     if settings.no_uas:  # udev has already handled the disks that are connected
         subprocess.run(["/usr/local/sbin/garage-lite-usb"], check=True)
     if problems:

@@ -25,6 +25,8 @@ PACKAGES: Final = (
     *("iproute2", "iputils-ping", "wpasupplicant", "wireless-regdb", "openssh-server"),
     *("e2fsprogs", "dosfstools", "fdisk", "cloud-guest-utils", "unattended-upgrades", "lego"),
     *("libbrotli1", "miniupnpc", "smartmontools", "libvips-tools", "libheif-plugin-libde265"),
+    "ethtool",  # for garage-lite-eee@.service
+    *("curl", "nano", "usbutils"),  # for the manual's steps over SSH
     "ntfs-3g",  # The kernel of the backports has no ntfs3.
 )
 RASPBERRY_PACKAGES: Final = ("raspi-firmware", "firmware-brcm80211", "busybox-static")
@@ -43,7 +45,17 @@ UNUSED: Final = (
     *("drivers/gpu/drm/i915", "drivers/gpu/drm/nouveau", "drivers/gpu/drm/radeon"),
     "drivers/gpu/drm/xe",
 )
-SERVICES: Final = ("systemd-networkd", "systemd-resolved", "systemd-timesyncd")
+SERVICES: Final = (
+    *("systemd-networkd", "systemd-resolved", "systemd-timesyncd"),
+    "garage-lite-console.socket",  # Port 80, whatever the package has decided.
+)
+COMMANDS: Final = (
+    *("apt", "chmod", "chown", "cp", "curl", "du", "ethtool", "find", "garage-lite"),
+    *("garage-lite-boot", "grep", "journalctl", "lego", "ls", "lsusb", "mkdir", "mv", "nano"),
+    *("ntfs-3g", "openssl", "python3", "rm", "sed", "smartctl", "systemctl", "tail", "tar", "tee"),
+    *("awk", "cat", "sha256sum", "sync", "umount", "wpa_cli"),
+)
+"""What the manual or a unit runs on a flashed box. The build fails if one of them is missing."""
 _IDLE: Final = ("/usr/sbin/update-initramfs", "/usr/bin/python3.13")
 _IDLE_MEANWHILE: Final = tuple(
     hook
@@ -93,6 +105,7 @@ def make(root: Path, arch: Architecture, package: Path, *, backports: bool = Fal
     roots.run_inside(root, ["systemctl", "enable", *SERVICES], {})
     # Only smartctl is needed. The daemon would wake sleeping disks, and has no way to send mail.
     roots.run_inside(root, ["systemctl", "mask", "smartmontools.service"], {})
+    require_commands(root)
     forget_identity(root)
     require_no_private_mirror(root)
     # A board without a clock of its own starts no earlier than this.
@@ -152,6 +165,14 @@ def add_static_licences(
     folder.mkdir()
     (folder / licences.FILE).write_text(licences.notice(found))
     return found
+
+
+def require_commands(root: Path) -> None:
+    """Exit if the system lacks one of COMMANDS."""
+    folders = [root / name for name in ("usr/bin", "usr/sbin", "usr/local/sbin")]
+    present = {path.name for folder in folders for path in folder.iterdir()}
+    if absent := sorted(set(COMMANDS) - present):
+        raise SystemExit(f"the image lacks commands that its manual names: {', '.join(absent)}")
 
 
 def require_no_private_mirror(root: Path) -> None:

@@ -16,12 +16,15 @@ from pathlib import Path
 
 import pytest
 
+from garage_lite.cli.grammar import COMMANDS
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.text.card import Settings, Wifi
+from garage_lite.core.text.card import Settings
+from garage_lite.core.text.wifi import Wifi, with_network
 from garage_lite.system import SystemClock, SystemEntropy
+from garage_lite.web.admin.manual import DIRECTORY
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.state.context import Console
-from image import activate, disk, imager, settings, system
+from image import activate, boards, disk, imager, settings, system
 from image.disk import Partition
 from tests.durability import power
 from tests.release.archives import RELEASES, version_of
@@ -47,7 +50,7 @@ def test_settings_are_read_as_any_editor_saves_them() -> None:
 
 
 def test_the_template_sets_nothing_and_its_examples_are_right() -> None:
-    assert settings.parse(settings.TEMPLATE.read_bytes()).settings == Settings()
+    assert settings.parse(settings.TEMPLATE.read_bytes())[:2] == (Settings(), [])
     examples = re.sub(r'(?m)^#(?=\[|\w+ = ")', "", settings.TEMPLATE.read_text())
     found = settings.parse(examples.replace("AAAA...", "A" * 68).encode()).settings
     assert all(found) and found.wifi is not None and all(found.wifi)
@@ -63,8 +66,9 @@ def test_a_bad_line_is_reported_and_the_rest_is_applied(tmp_path: Path) -> None:
     for _ in range(2):  # The report is still true after the next start.
         assert "Line 2: setup_code" in problem.read_text()
         assert "HOUSE123" in file.read_text().splitlines()[1]
-        assert "quoted" not in file.read_text() + problem.read_text()
-        assert settings.apply_card(tmp_path, tmp_path)[0] == Settings()
+        assert "garage-2" not in file.read_text() and "quoted" not in problem.read_text()
+        # test_card_wifi.py shows that the Wi-Fi's lines go once the box has joined.
+        assert settings.apply_card(tmp_path, tmp_path)[0] == Settings(wifi=applied.wifi)
     file.write_text('hostname = "NAS"')
     settings.apply_card(tmp_path, tmp_path)
     assert file.read_text() == settings.TEMPLATE.read_text() and not problem.exists()
@@ -81,10 +85,10 @@ def test_the_installed_settings_program_has_all_that_it_imports(tmp_path: Path) 
 
 def test_the_network_key_is_the_one_of_the_standard() -> None:
     """IEEE 802.11i, annex H.4: the second test vector."""
-    written = settings.supplicant(Wifi("ThisIsASSID", "ThisIsAPassword", ""))
+    written = with_network("", "ThisIsASSID", "ThisIsAPassword", "")
     assert "psk=0dc0d6eb90555ed6419756b9a15ec3e3209b63df707dd508d14581f8982721af" in written
     assert "ssid=546869734973415353494" in written and "ThisIsAPassword" not in written
-    open_one = settings.supplicant(Wifi("guests", "", "FR"))
+    open_one = with_network("", "guests", "", "FR")
     assert "key_mgmt=NONE" in open_one and "psk" not in open_one and "country=FR" in open_one
 
 
@@ -101,7 +105,7 @@ def test_settings_survive_a_power_cut(tmp_path: Path) -> None:
         assert (box.directory / "etc/hostname").read_text() == "garage-2\n"
         assert (box.directory / "etc/ssh/authorized_keys").read_text() == f"{KEY}\n"
         wifi = box.directory / "etc/wpa_supplicant/wpa_supplicant-wlan0.conf"
-        assert found.wifi is not None and wifi.read_text() == settings.supplicant(found.wifi)
+        assert wifi.read_text().endswith(with_network("", *found.wifi).partition("\n")[2])
         assert wifi.stat().st_mode & 0o777 == 0o600
 
 
@@ -119,6 +123,39 @@ def test_a_setup_code_is_the_console_s_until_the_box_has_an_owner(
     (data / "console.json").touch()
     settings.apply(Settings(setup_code="0000-0000"), tmp_path)
     assert (data / "setup-code").read_text() == "7KQ2-9MXV\n"
+
+
+def test_only_the_pi_5_switches_energy_efficient_ethernet_off() -> None:
+    tree = system.HERE / "tree"
+    rules = (tree / "etc/udev/rules.d/90-garage-lite.rules").read_text()
+    driver, unit = re.search(r'DRIVERS=="(\w+)".*"(garage-lite-eee@)%k.service"', rules).groups()
+    having = {
+        image
+        for image, supported in boards.BOARDS.items()
+        for board in supported
+        for device in board.devices
+        if device.purpose == "Ethernet" and driver in device.modules.split()
+    }
+    assert having == {"pi5"}
+    service = (tree / f"etc/systemd/system/{unit}.service").read_text()
+    assert "ethtool --set-eee %I eee off" in service and "ethtool" in system.COMMANDS
+
+
+def test_the_image_has_the_tools_that_its_pages_name(tmp_path: Path) -> None:
+    """A code span is taken for a command if it has arguments, or is a tool that people know."""
+    known = {"curl", "dmesg", "ethtool", "hdparm", "lsblk", "lsusb", "nano", "sudo", "vi", "wget"}
+    pages = ("flash", "updating", "disks", "recovery", "guide/flash", "guide/restore-box")
+    text = "".join((DIRECTORY / f"{page}.md").read_text() for page in pages)
+    spans = [span.split() for span in re.findall(r"`([^`\n]+)`", text)]
+    named = {words[0] for words in spans if words[0] in known or "-" in "".join(words[1:2])[:1]}
+    own_commands = {path[0] for path in COMMANDS} | {name for name in named if name[0] == "-"}
+    assert {"lsusb", "journalctl"} <= named - own_commands <= set(system.COMMANDS)
+    for folder in ("usr/bin", "usr/sbin", "usr/local/sbin"):
+        (tmp_path / folder).mkdir(parents=True)
+    for name in set(system.COMMANDS) - {"lsusb"}:
+        (tmp_path / "usr/bin" / name).touch()
+    with pytest.raises(SystemExit, match=r"names: lsusb$"):
+        system.require_commands(tmp_path)
 
 
 def test_the_screen_names_no_address_of_another_box() -> None:

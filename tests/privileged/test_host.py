@@ -6,8 +6,9 @@ import hashlib
 
 import pytest
 
+from garage_lite.core.text.wifi import NETWORKS_MAX, with_network
 from garage_lite.privileged.commands import LocalSystem
-from garage_lite.privileged.host import NETWORKS_MAX, HostControl, with_network
+from garage_lite.privileged.host import HostControl
 from garage_lite.privileged.protocol import Refused
 from tests.privileged.host import SimBox
 from tests.support.requirements import require_programs

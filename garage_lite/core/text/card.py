@@ -4,6 +4,9 @@ The box may have no screen, and no network without these settings. Each line is 
 its own, and a bad line costs only its own setting. Valid TOML keeps its meaning. Names are unique,
 so neither their case nor their section matters. Anyone can read the card, so a problem never quotes
 the file.
+
+A setting is removed from the file once it is applied. The Wi-Fi settings stay until the box has
+joined the network, so that the owner can correct one of them without typing the others again.
 """
 
 from __future__ import annotations
@@ -23,20 +26,17 @@ from garage_lite.core.text.normalize import (
     plain,
     trim,
     typographic_character,
+    unquote,
 )
+from garage_lite.core.text.wifi import Wifi
 
 NAME: Final = "garage-lite.toml"
 PROBLEM_NAME: Final = "garage-lite-problem.txt"
 PROBLEMS_MAX: Final = 20
 _WIFI: Final = ("ssid", "password", "country")
+_EXAMPLES: Final = {"ssid": "name of your network", "password": "its password", "country": "DE"}
+"""What the image's file has in its commented Wi-Fi lines."""
 _PASSWORD_WORDS: Final = r"pass|pw|psk|wpa|mdp|secret|^key|^cl[eé]"
-
-
-class Wifi(NamedTuple):
-    ssid: str
-    password: str
-    """Empty for an open network."""
-    country: str
 
 
 class Settings(NamedTuple):
@@ -61,7 +61,12 @@ class Card(NamedTuple):
     settings: Settings
     problems: list[Problem]
     remainder: str
-    """The file without the values that are in `settings`. Its lines keep their numbers."""
+    """The file without the values that are in `settings`, except those of the Wi-Fi. Its lines keep
+    their numbers."""
+    remainder_after_joining: str
+    """The same without the Wi-Fi's values, and without any other line that may hold a password."""
+    wifi_lines: Mapping[str, int]
+    """The number of the line that sets each of the Wi-Fi's values."""
 
 
 class _Entry(NamedTuple):
@@ -77,7 +82,7 @@ def parse(content: bytes) -> Card:
     lines = text.split("\n")
     if text.startswith("{\\rtf"):
         problem = Problem(1, "", "The file is rich text (RTF). Save it as plain text.")
-        return Card(Settings(), [problem], text)
+        return Card(Settings(), [problem], text, text, {})
     values: dict[str, str] = {}
     used: list[_Entry] = []
     problems: list[Problem] = []
@@ -98,18 +103,58 @@ def parse(content: bytes) -> Card:
         elif is_guess and entry.name in _WIFI and not value.isascii():
             message = (
                 f"The file is not UTF-8, so {entry.name} was read as Western European text. If the"
-                " box does not connect, enter the Wi-Fi settings again and save the file as UTF-8."
+                " box does not connect, check this line and save the file as UTF-8."
             )
             problems.append(Problem(line, entry.name, message))
+    commented = list(_commented_wifi(lines))
+    problems += _still_commented(commented, values, problems)
     wifi = _wifi(values, used, problems)
-    kept = {n for each in used if wifi is None and each.name in _WIFI for n in each.lines}
-    for entry in used:
-        for number in set(entry.lines) - kept:
-            lines[number] = f'#{entry.name} = ""'
     named = (values.get(name, "") for name in ("hostname", "setup_code", "ssh_key"))
     hostname, setup_code, ssh_key = named
     settings = Settings(hostname, setup_code, ssh_key, wifi, values.get("no_uas", ""))
-    return Card(settings, sorted(problems), "\n".join(lines))
+
+    of_wifi = [each for each in used if each.name in _WIFI]
+    others = [each for each in used if each.name not in _WIFI]
+    unusable_passwords = [
+        _Entry(range(each.line - 1, each.line), "password", "")
+        for each in problems
+        if each.setting == "password"
+    ]
+    commented_passwords = [each for each in commented if each.name == "password"]
+    remainder = _without(lines, others)
+    after_joining = _without(lines, [*used, *commented_passwords, *unusable_passwords])
+    wifi_lines = {each.name: each.lines.start + 1 for each in reversed(of_wifi)}
+    return Card(settings, sorted(problems), remainder, after_joining, wifi_lines)
+
+
+def _without(lines: Sequence[str], entries: Sequence[_Entry]) -> str:
+    """Return the text with an empty, commented setting in place of each of these entries."""
+    replaced = {number: f'#{each.name} = ""' for each in entries for number in each.lines}
+    return "\n".join(replaced.get(number, line) for number, line in enumerate(lines))
+
+
+def _commented_wifi(lines: Sequence[str]) -> Iterator[_Entry]:
+    """Yield the Wi-Fi settings that the owner has filled in, but that still begin with #."""
+    for number, line in enumerate(lines):
+        match = re.fullmatch(r"#+\s*(\w+)\s*=(.*)", trim(line))
+        if match is None or match[1].lower() not in _WIFI:
+            continue
+        name, raw = match[1].lower(), trim(match[2])
+        if unquote(raw) not in ("", _EXAMPLES[name]):
+            yield _Entry(range(number, number + 1), name, raw)
+
+
+def _still_commented(
+    commented: Sequence[_Entry], values: Mapping[str, str], problems: Sequence[Problem]
+) -> list[Problem]:
+    """Beside a line that sets the same name, a commented one is only the owner's note."""
+    active = {*values, *(each.setting for each in problems)}
+    advice = "so it does not count. Remove the #, or delete the line if you don't need it."
+    return [
+        Problem(each.lines.start + 1, each.name, f"{each.name} begins with #, {advice}")
+        for each in commented
+        if each.name not in active
+    ]
 
 
 def report(problems: Sequence[Problem]) -> str:
@@ -132,7 +177,10 @@ def _wifi(values: Mapping[str, str], used: list[_Entry], problems: list[Problem]
             problems.append(Problem(first, missing, message))
         return None
     if "country" in failed:
-        message = "Wi-Fi was set up without a country. To add one, enter all Wi-Fi settings again."
+        message = (
+            "Wi-Fi is used without a country. To add one after the box has joined the network,"
+            " enter all Wi-Fi settings again."
+        )
         problems.append(Problem(first, "country", message))
     return Wifi(*(values.get(name, "") for name in _WIFI))
 

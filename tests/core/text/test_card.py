@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from garage_lite.appliance.card import setup_code_from_card
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.text.card import Settings, Wifi, parse, report
+from garage_lite.core.text.card import Settings, parse, report
+from garage_lite.core.text.wifi import Wifi
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIFkzxWvU2m6vUVYjUcTMJJAPnM7hwJTzt3nPvC3hYQ0B me@home"
 CLEAN = f"""\
@@ -103,7 +104,10 @@ def test_a_bad_line_keeps_the_wifi_and_is_reported_without_secrets(line, cause):
     assert card.settings == Settings(wifi=WIFI)
     assert [(each.line, cause in each.message) for each in card.problems] == [(5, True)]
     assert "secret" not in report(card.problems)
-    assert card.remainder.split("\n")[1:4] == ['#ssid = ""', '#password = ""', '#country = ""']
+    assert card.remainder.startswith(CLEAN[CLEAN.index("[wifi]") :])
+    left = card.remainder_after_joining
+    assert left.split("\n")[1:4] == ['#ssid = ""', '#password = ""', '#country = ""']
+    assert "secret" not in left
 
 
 def test_a_bad_country_keeps_the_network():
@@ -121,7 +125,8 @@ def test_a_bad_country_keeps_the_network():
         ('"secret123"', "secret#123", "Line 6: password needs a value between"),
         ("password", "psk", "Line 6: Unknown setting. Did you mean password"),
         ("Home", "é" * 17, "Line 5: ssid must be"),
-        ("ssid", "#ssid", "no usable ssid"),
+        ('ssid = "Home"', "", "no usable ssid"),
+        ("ssid", "#ssid", "Line 5: ssid begins with #"),
     ],
 )
 def test_incomplete_wifi_stays_on_the_card(clean, typed, cause):
