@@ -24,12 +24,14 @@ from typing import TYPE_CHECKING, Final
 import build
 import environment
 import publishing
+import registry
 import release
 from builders import freezing, publisher, repository
 
 if TYPE_CHECKING:
     from github_releases import Repository
 
+GITHUB_REGISTRY: Final = "ghcr.io"
 INSTRUCTIONS: Final = """\
 The keys are in {folder}. Make a backup of that folder.
 Your users will need the fingerprint of this GnuPG key:
@@ -148,12 +150,34 @@ def sign() -> Path:
 
 
 def upload() -> str:
-    """Publish dist/release as a GitHub Release."""
+    """Push the container image of dist/release, and publish that folder as a GitHub Release."""
+    import feeds
+
     folder = build.DIST / "release"
     if publishing.LIST in (folder / "SHA256SUMS").read_text().split():
         raise SystemExit(f"{folder} was built with the address of another server")
     environment.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=folder)
-    return _repository().publish(folder)
+    hosted, version = _repository(), feeds.read_published(str(folder)).feed.version
+    hosted.require_new(version)  # also before the push, which would replace a published tag
+    return hosted.publish(folder, version, _push_image(folder, version))
+
+
+def _push_image(folder: Path, version: str) -> str:
+    """Return the image's name in the repository's registry, or "" if the release has no image.
+
+    This comes before the release, whose page must not name an image that nobody can pull.
+    """
+    path = _required("GITHUB_REPOSITORY")
+    name = f"{_optional('REGISTRY') or GITHUB_REGISTRY}/{path.lower()}"
+    user = _optional("GITHUB_ACTOR") or path.partition("/")[0]
+    if not registry.push(folder, version, name, registry.Login(user, _required("GITHUB_TOKEN"))):
+        return ""
+    if why := registry.why_not_public(name, version):
+        raise SystemExit(
+            f"{name} was pushed, but can't be pulled without a login. On GitHub, open that"
+            f" package's settings, make it public, and run this job again.\n{why}"
+        )
+    return name
 
 
 def renew() -> str:

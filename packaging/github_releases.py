@@ -18,7 +18,6 @@ from typing import Any, BinaryIO, Final
 from urllib.parse import quote
 
 import environment
-import feeds
 from builders import download_page
 from garage_lite.updates.manifest import MANIFEST_NAME, version_key
 
@@ -70,10 +69,11 @@ class Repository:
             if version_key(tag[1:]) >= version_key(version):
                 raise SystemExit(f"{tag} is already published: a release needs a higher version")
 
-    def publish(self, folder: Path) -> str:
-        """Upload the files at the top of a signed folder, and return the release's page."""
-        version = feeds.read_published(str(folder)).feed.version
-        self.require_new(version)
+    def publish(self, folder: Path, version: str, image: str) -> str:
+        """Upload the files at the top of a signed folder, and return the release's page.
+
+        The version must be new. `image` is the name of its container image, or "".
+        """
         tag = f"v{version}"
         # A failed upload leaves a draft, and a tag that was made on GitHub's site has a release.
         begun = next((each for each in self._releases() if each["tag_name"] == tag), None)
@@ -81,7 +81,7 @@ class Repository:
         release = self._call(method, url, {"tag_name": tag, "draft": True})
         for file in sorted(filter(Path.is_file, folder.iterdir())):
             _retry(self._upload, release, file, file.name)
-        links = download_page.as_notes(folder, self.address(tag))
+        links = download_page.as_notes(folder, self.address(tag), version, image)
         finished = {
             "tag_name": tag,
             "name": release["name"] or f"Garage Lite {version}",

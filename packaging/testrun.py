@@ -131,17 +131,20 @@ REQUIREMENTS: Final = {
     # The builders install their own tools.
     "packages": Requirements(
         {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk"}
-        | {"runc": "runc", "umoci": "umoci"},
+        | {"runc": "runc", "umoci": "umoci"}
+        | {"docker-registry": "docker-registry", "skopeo": "skopeo"},
         from_conda=(environment.NEWEST_PYTHON,),
     ),
     "slow": Requirements(
         {
             "7z": "p7zip-full",
+            "docker-registry": "docker-registry",
             "fail2ban-regex": "fail2ban",
             "java": "default-jdk-headless",
             "lego": "lego",
             "pebble": "pebble",
             "runc": "runc",
+            "skopeo": "skopeo",
             "systemd-nspawn": "systemd-container",
             "tinyproxy": "tinyproxy-bin",
             "unzip": "unzip",

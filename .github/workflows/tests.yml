@@ -7,19 +7,35 @@ on:
       everything:
         description: Run the whole long tier, and not only the selection of .ci/run
         type: boolean
+      standard_only:
+        description: Run nothing of the long tier
+        type: boolean
 
 permissions:
   contents: read
 
 jobs:
+  standard:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 50
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the tests run earlier releases
+          persist-credentials: false
+      - name: Choose new seeds for a scheduled run
+        if: github.event_name == 'schedule'
+        run: echo "SEED_OFFSET=$((GITHUB_RUN_NUMBER * 10000))" | tee -a "$GITHUB_ENV"
+      - run: .ci/in-debian python3 packaging/bootstrap.py test
+
   part:
+    if: ${{ !inputs.standard_only }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.everything && 180 || 50 }}
     strategy:
       fail-fast: false
       matrix:
         part:
-          - standard
           - mutants
           - simulator
           - simulated-disks
@@ -38,15 +54,12 @@ jobs:
       - name: Choose new seeds for a scheduled run
         if: github.event_name == 'schedule'
         run: echo "SEED_OFFSET=$((GITHUB_RUN_NUMBER * 10000))" | tee -a "$GITHUB_ENV"
-      - if: matrix.part == 'standard'
-        run: .ci/in-debian python3 packaging/bootstrap.py test
-      - if: matrix.part != 'standard'
-        run: >-
+      - run: >-
           .ci/in-debian python3 packaging/bootstrap.py test --long ${{ matrix.part }}
           ${{ !inputs.everything && '--selection' || '' }}
 
   extra:
-    if: inputs.everything
+    if: inputs.everything && !inputs.standard_only
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     strategy:

@@ -138,9 +138,13 @@ def write_images(
     layers = [Layer(gzip.compress(each, level, mtime=0), _digest(each)) for each in plain]
     products = []
     for ending in USERS:
-        products.append(target / f"garage-lite-{version}-{arch.debian}{ending}.oci.tar")
+        products.append(target / archive_name(version, arch.debian, ending))
         products[-1].write_bytes(_archive(layers, arch, version, ending, stamp))
     return products
+
+
+def archive_name(version: str, arch: str, ending: str) -> str:
+    return f"garage-lite-{version}-{arch}{ending}.oci.tar"
 
 
 def _system_files(root: Path) -> dict[str, Entry]:
@@ -238,7 +242,7 @@ def _archive(
 
     def add(kind: str, content: bytes) -> dict[str, Any]:
         blob = {"mediaType": _MEDIA_TYPE + kind, "digest": _digest(content), "size": len(content)}
-        files[_blob_path(blob)] = content
+        files[blob_path(blob)] = content
         return blob
 
     packed = [add("layer.v1.tar+gzip", each.packed) for each in layers]
@@ -258,9 +262,9 @@ def _archive(
     names = {"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
     listed = [{**manifest, "platform": platform, "annotations": names}]
     files["index.json"] = _json({"schemaVersion": 2, "manifests": listed})
-    paths = [_blob_path(each) for each in packed]
+    paths = [blob_path(each) for each in packed]
     files["manifest.json"] = _json(
-        [{"Config": _blob_path(config), "RepoTags": [name], "Layers": paths}]
+        [{"Config": blob_path(config), "RepoTags": [name], "Layers": paths}]
     )
     return _tar(files, stamp)
 
@@ -295,7 +299,7 @@ def _tar(entries: Mapping[str, Entry], stamp: int) -> bytes:
     return result.getvalue()
 
 
-def _blob_path(descriptor: Mapping[str, Any]) -> str:
+def blob_path(descriptor: Mapping[str, Any]) -> str:
     return f"blobs/{descriptor['digest'].replace(':', '/')}"
 
 

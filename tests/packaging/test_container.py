@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
 import yaml
 
+import registry
 from builders import container, freezing, inventory
 from garage_lite.cli.shell.container_user import NONROOT_TAG, NONROOT_UID
 from garage_lite.updates.program import CONTAINER_DIRECTORY
@@ -18,14 +21,18 @@ from tests.packaging.containers import (
     DEFAULT,
     NONROOT,
     Container,
+    Image,
     apply_fs_group,
     archive,
     built_image,
 )
+from tests.packaging.local_registry import inspect, serving_registry
+from tests.support.tiers import ROOT
 from tests.support.waiting import until
 
 VERSION = freezing.version()
 SERVICE = yaml.safe_load(shown("../container", "yaml"))["services"]["garage-lite"]
+SERVICE["environment"]["MINIO_ROOT_PASSWORD"] = "0f" * 20  # Compose takes it from the file .env.
 S3_PORT, CONSOLE_PORT = (mapping.rpartition(":")[2] for mapping in SERVICE["ports"])
 (MOUNT_POINT,) = (mapping.partition(":")[2] for mapping in SERVICE["volumes"])
 MINIO_SERVICES = yaml.safe_load(Path(__file__).with_name("minio_services.yaml").read_text())
@@ -374,3 +381,34 @@ def test_minios_data_is_left_alone(create, volume):
     (volume / ".minio.sys").mkdir()
     assert "garage-lite import" in create(DEFAULT, command=["minio", "server", "/data"]).refusal()
     assert [path.name for path in volume.rglob("*")] == [".minio.sys"]
+
+
+def test_the_readmes_command_with_an_image_from_a_registry(images, volume, tmp_path, monkeypatch):
+    readme = (ROOT / "README.md").read_text().replace("\\\n", "")
+    *options, name = re.search(r"^docker run .*", readme, re.M)[0].split()
+    assert name == SERVICE["image"] == f"ghcr.io/OWNER/REPO:{VERSION}{NONROOT}"
+    assert {*SERVICE["ports"], f"garage-lite:{MOUNT_POINT}"} <= set(options)
+    with serving_registry(tmp_path / "registry", monkeypatch, "token") as server:
+        repository = f"{server.host}/ada/store"
+        assert registry.push(
+            archive(NONROOT).parent, VERSION, repository, registry.Login("a", "token")
+        )
+        name = name.replace("ghcr.io/OWNER/REPO", repository)
+        settings = inspect(name, "--config", "--raw")["config"]
+        layout = f"{tmp_path}/pulled:image"
+        pull = ["skopeo", "copy", "--src-no-creds", f"docker://{name}", f"oci:{layout}"]
+        subprocess.run(pull, check=True)
+    assert settings == images[NONROOT].settings
+    subprocess.run(["umoci", "raw", "unpack", "--image", layout, tmp_path / "root"], check=True)
+    (tmp_path / "root/etc/hosts").write_text("127.0.0.1 localhost\n")
+    box = Container(Image(tmp_path / "root", settings, []), tmp_path / "container")
+    box.mounts = {MOUNT_POINT: volume}
+    try:
+        box.start()
+        box.check_health()
+        assert re.fullmatch(r"\w{4}-\w{4}", box.execute("garage-lite", "setup-code").strip())
+        assert "Setup code" in box.curl(CONSOLE_PORT, "/", "-L")
+        assert json.loads(box.execute("garage-lite", "json-api", "ListKeys")) == []
+        box.stop_cleanly()
+    finally:
+        box.remove()

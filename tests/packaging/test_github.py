@@ -23,7 +23,10 @@ import build
 import github
 import github_releases
 import publishing
+from builders import container
+from builders.architectures import ARCHITECTURES
 from tests.packaging.github_server import REPOSITORY, TOKEN, serving_github
+from tests.packaging.local_registry import inspect, serving_registry
 from tests.packaging.stand_ins import Publishing
 from tests.support import tiers
 from tests.support.waiting import until
@@ -73,6 +76,7 @@ class Owner:
 
     def __init__(self, server, directory, monkeypatch):
         self.server, self.tree = server, Publishing(directory, monkeypatch)
+        self.registry = "127.0.0.1:1"  # Only a release with container images connects to it.
         self.keys, self.ref = directory / "my keys", "refs/heads/main"
         self.printed = command("setup", self.keys, "--maintainer", MAINTAINER)
         (stored := directory / "stored").mkdir()
@@ -92,7 +96,7 @@ class Owner:
         variables |= {"GITHUB_SERVER_URL": hosts["pages"]}
         if "in-debian" in step["run"]:
             assert {*variables} < {*re.findall(r"\w+", (tiers.ROOT / ".ci/in-debian").read_text())}
-        return command(verb, **variables, GITHUB_API_URL=hosts["api"])
+        return command(verb, **variables, GITHUB_API_URL=hosts["api"], REGISTRY=self.registry)
 
     def tag(self, version, verbs=("build", "sign", "upload")):
         self.tree.version, self.ref = version, f"refs/tags/v{version}"
@@ -122,10 +126,76 @@ def owner(tmp_path, monkeypatch):
 @pytest.mark.tier("standard")
 def test_the_workflows_run_every_part_and_keep_secrets_from_the_build():
     parts = workflow("tests")["jobs"]["part"]["strategy"]["matrix"]["part"]
-    assert ",".join(parts).split(",") == ["standard", *tiers.LONG_PARTS]
+    assert ",".join(parts).split(",") == list(tiers.LONG_PARTS)
     jobs, triggers = workflow("ci")["jobs"], workflow("ci")[True]  # YAML reads "on" as true.
     assert "schedule" not in triggers and jobs["publish"]["needs"] == ["test", "build"]
     assert [name for name, job in jobs.items() if "secrets" in str(job)] == ["publish"]
+
+
+@pytest.mark.tier("standard")
+def test_the_owner_can_publish_a_tag_with_only_the_standard_tests():
+    (name,) = re.findall(r"--field (\w+)=true", (tiers.ROOT / "docs/releasing.md").read_text())
+    ci, tests = workflow("ci"), workflow("tests")["jobs"]
+    assert ci[True]["workflow_dispatch"]["inputs"][name]["type"] == "boolean"
+    assert f"inputs.{name}" in ci["jobs"]["test"]["with"][name]
+    assert [job for job in tests if f"!inputs.{name}" not in tests[job].get("if", "")] == [
+        "standard"
+    ]
+    assert tests["standard"]["steps"][-1]["run"].endswith("bootstrap.py test")
+    assert "event_name" not in str([ci["jobs"]["build"], ci["jobs"]["publish"]])
+
+
+def test_one_tag_gives_an_image_that_anyone_can_pull(owner, tmp_path, monkeypatch):
+    def with_images(*given):
+        contents = [{"/version": owner.tree.version.encode()}]
+        return programs(*given) + [
+            path
+            for arch in ARCHITECTURES.values()
+            for path in container.write_images(contents, arch, tmp_path, level=1)
+        ]
+
+    def versions():
+        shown = [inspect(f"{image}:{tag}") for tag in ("latest", "latest-nonroot")]
+        return {each and each["Labels"]["org.opencontainers.image.version"] for each in shown}
+
+    assert workflow("ci")["jobs"]["publish"]["permissions"]["packages"] == "write"
+    programs = publishing.build_products
+    monkeypatch.setattr(publishing, "build_products", with_images)
+    with serving_registry(tmp_path / "registry", monkeypatch, TOKEN) as registry:
+        owner.registry, image = registry.host, f"{registry.host}/{REPOSITORY}"
+        registry.is_public = False
+        with pytest.raises(SystemExit, match="make it public"):
+            owner.tag("1.0")
+        assert not owner.server.releases
+        registry.is_public = True
+        owner.run("upload")
+        assert f"docker pull {image}:1.0-nonroot" in owner.server.latest()["body"]
+        for tag, user in (("1.0", "0:0"), ("1.0-nonroot", "1000:1000")):
+            listed = inspect(f"{image}:{tag}", "--raw")["manifests"]
+            assert [each["platform"] for each in listed] == [
+                {"architecture": "amd64", "os": "linux"},
+                {"architecture": "arm64", "os": "linux"},
+                {"architecture": "arm", "os": "linux", "variant": "v7"},
+            ]
+            for each in listed:
+                assert each["mediaType"] == "application/vnd.docker.distribution.manifest.v2+json"
+                settings = inspect(f"{image}@{each['digest']}", "--config", "--raw")
+                assert settings["architecture"] == each["platform"]["architecture"]
+                assert settings["config"]["User"] == user and settings["config"]["Healthcheck"]
+
+        old = shutil.copytree(build.DIST / "release", tmp_path / "old")
+        registry.token = "another token"
+        with pytest.raises(SystemExit, match="skopeo copy"):
+            owner.tag("2.0")
+        assert owner.versions() == ["1.0"] and versions() == {"1.0"}
+        registry.token = TOKEN
+        owner.run("upload")
+        assert versions() == {"2.0"}
+        shutil.rmtree(build.DIST / "release")
+        old.rename(build.DIST / "release")
+        with pytest.raises(SystemExit, match="already published"):
+            owner.run("upload")
+        assert versions() == {"2.0"}
 
 
 def test_the_set_up_never_replaces_or_shows_a_key(owner, tmp_path):
@@ -162,6 +232,8 @@ def test_one_tag_gives_downloads_that_work(owner, tmp_path, monkeypatch):
         "gpg --homedir . --dearmor < garage-lite.asc > k && gpgv --keyring ./k SHA256SUMS{.asc,}"
     )
     subprocess.run(["bash", "-c", verify], cwd=tmp_path, check=True)
+    assert "<li>News of <strong>1.0</strong></li>" in notes and "docker pull" not in notes
+    assert (tmp_path / "CHANGELOG.md").read_bytes() == (tiers.ROOT / "CHANGELOG.md").read_bytes()
     assert f"<code>{owner.server.url}imager.json</code>" in notes
     (entry,) = json.loads(download(owner.server.url + "imager.json"))["os_list"]
     assert lzma.decompress(download(entry["url"])) == b"a card"

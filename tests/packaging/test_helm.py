@@ -83,7 +83,7 @@ def test_the_chart_has_the_programs_version_and_image():
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["version"] == chart["appVersion"] == freezing.version()
     values = yaml.safe_load((CHART / "values.yaml").read_text())
-    assert values["image"]["repository"] == container.NAME
+    assert values["image"]["repository"] == "ghcr.io/OWNER/REPO"
     assert values["podSecurityContext"]["runAsUser"] == container.USER_ID
 
 
@@ -103,6 +103,9 @@ def test_lint_and_values():
         assert described["env"][-1]["valueFrom"]["secretKeyRef"]["name"] == "mine"
     for config in map(tomllib.loads, only(manifests, "ConfigMap")["data"].values()):
         assert (config["log_requests"], config["s3_web"]["root_domain"]) == (False, ".example.org")
+    named = only(render("--set=image.repository=ghcr.io/ada/store"), "StatefulSet")
+    (described,) = named["spec"]["template"]["spec"]["containers"]
+    assert described["image"] == f"ghcr.io/ada/store:{freezing.version()}{NONROOT}"
     assert "size must be" in helm("template", CHART, "--set=persistence.size=100GB", status=1)
     assert "in quotes" in helm("template", CHART, "--set-json=image.tag=20261229", status=1)
     for form in ("image.pullSecrets={a}", "image.pullSecrets[0].name=a"):

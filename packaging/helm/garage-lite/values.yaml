@@ -3,8 +3,9 @@
 replicaCount: 1
 
 image:
-  # The name under which you have pushed or loaded the image.
-  repository: localhost/garage-lite
+  # The image's name on the release's page, or in your own registry. Until you replace OWNER/REPO,
+  # the chart uses localhost/garage-lite, which is the name of an image that was loaded from a file.
+  repository: ghcr.io/OWNER/REPO
   # By default, the chart's version followed by -nonroot.
   tag: ""
   pullPolicy: IfNotPresent

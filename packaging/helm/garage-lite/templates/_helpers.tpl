@@ -70,7 +70,8 @@ tolerations: {{ toJson .Values.tolerations }}
 {{- if kindIs "float64" .Values.image.tag -}}
 {{- fail "image.tag must be in quotes, because YAML reads it as a number" -}}
 {{- end -}}
-image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default (printf "%s-nonroot" .Chart.AppVersion) }}"
+{{- $repository := .Values.image.repository | replace "ghcr.io/OWNER/REPO" "localhost/garage-lite" -}}
+image: "{{ $repository }}:{{ .Values.image.tag | default (printf "%s-nonroot" .Chart.AppVersion) }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext: {{ toJson .Values.securityContext }}
 {{- end -}}
