@@ -18,7 +18,7 @@ from typing import Final
 
 import build
 import environment
-from builders import freezing, inventory, repository, security
+from builders import changelog, freezing, inventory, repository, security
 from builders.architectures import ARCHITECTURES, Architecture
 from builders.publisher import Publisher
 from builders.steps import Step
@@ -31,7 +31,7 @@ BUILD_RECORD: Final = "build.json"
 """Tells the signing step the version, the address and the public keys of an unsigned release."""
 _NOT_BUILT_IN: Final = re.compile(
     r"\tpackaging/(checks/.*|results\.md|"
-    r"(bootstrap|check|feeds|github.*|release|selftest|testrun|watch)\.py)$"
+    r"(bootstrap|check|feeds|github.*|registry|release|selftest|testrun|watch)\.py)$"
 )
 
 
@@ -53,7 +53,7 @@ def source_digest() -> str:
     status = subprocess.run([*git, "status", "--porcelain"], capture_output=True, text=True)
     if status.returncode or status.stdout:
         raise SystemExit(f"a release needs a clean Git checkout:\n{status.stdout}{status.stderr}")
-    listing = [*git, "ls-tree", "-r", "HEAD", "LICENSE", "garage_lite", "packaging"]
+    listing = [*git, "ls-tree", "-r", "HEAD", changelog.NAME, "LICENSE", "garage_lite", "packaging"]
     lines = subprocess.check_output(listing, text=True).splitlines()
     used = "\n".join(line for line in lines if not _NOT_BUILT_IN.search(line))
     return hashlib.sha256(used.encode()).hexdigest()
@@ -64,6 +64,7 @@ def build_products(names: Sequence[str], publisher: Publisher) -> list[Path]:
 
     Returns their files, and those of other architectures that were built from the same inputs.
     """
+    changelog.section(freezing.version())  # Fail now, and not after the first build.
     inputs = [source_digest(), *publisher]
     return [
         file
@@ -149,6 +150,7 @@ def complete(folder: Path, publisher: Publisher, apt_keys: str) -> None:
     repository.build_unsigned(folder, folder / "apt", apt_keys)
     shutil.copy(folder / "apt" / repository.KEYRING, folder)
     shutil.copy(environment.ROOT / "packaging" / "selftest.py", folder)
+    shutil.copy(changelog.FILE, folder)
     if any(boards.image_name(image) in imager.DEVICES for image in folder.glob("*.img.xz")):
         imager.write(folder, publisher.url, datetime.datetime.now(datetime.UTC).date())
     keys = {"everyday": publisher.update_key, "offline": publisher.second_key}

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import quote
 
-from builders import licences, repository
+from builders import changelog, licences, repository
 from image import imager
 from image.boards import IMAGES
 
@@ -37,7 +37,13 @@ PRODUCTS: Final = {
 }
 """By what follows the architecture in the file's name."""
 IMAGER: Final = """\
+<h2>Raspberry Pi Imager</h2>
 <p>Raspberry Pi Imager offers the images itself if you give it this repository: <code>{}</code></p>
+"""
+CONTAINER: Final = """\
+<h2>Container registry</h2>
+<p>For all three architectures: <code>docker pull {image}:{version}-nonroot</code></p>
+<p>In place of MinIO or Garage, use the tag <code>{version}</code>.</p>
 """
 EARLIER: Final = """\
 <h2>Earlier versions</h2>
@@ -62,6 +68,9 @@ body {{ font: 1rem/1.6 system-ui, sans-serif; max-width: 42rem; margin: auto; pa
 to your router, start it, and open <code>http://garage.local/</code>. The manual is at
 <code>http://garage.local/manual/</code>.</p>
 <p><strong>No real board or PC has been tested yet,</strong> only emulators.</p>
+<h2>What is new</h2>
+{changes}
+<p>If you skip a version, also read its section in <a href="{changelog}">the changelog</a>.</p>
 {machines}
 <h2>Other files</h2>
 <p>Garage Lite is licensed under {licence}. Its source is in the <code>.tar.gz</code> file.
@@ -98,18 +107,28 @@ def write(folder: Path, version: str, url: str, earlier: Sequence[Path] = ()) ->
     page = PAGE.format(
         version=escape(version),
         machines=machines,
+        changes=changelog.as_html(version),
+        changelog=changelog.NAME,
         licence=licences.OWN,
         keyring=repository.KEYRING,
         others="".join(
-            _item(path, path.name) for path in others if path.name != repository.KEYRING
+            _item(path, path.name)
+            for path in others
+            if path.name not in (repository.KEYRING, changelog.NAME)
         ),
     )
-    (folder / "index.html").write_text(page)
+    (folder / "index.html").write_text(page, "utf-8")
 
 
-def as_notes(folder: Path, url: str) -> str:
-    """Return what follows the title of the folder's page, with links to the files below `url`."""
-    content = (folder / "index.html").read_text().partition("</h1>\n")[2]
+def as_notes(folder: Path, url: str, version: str, image: str) -> str:
+    """Return what follows the title of the folder's page, with links to the files below `url`.
+
+    `image` is the container image's name in a registry, or "" if it is in none.
+    """
+    content = (folder / "index.html").read_text("utf-8").partition("</h1>\n")[2]
+    if image:
+        pull = CONTAINER.format(image=escape(image), version=escape(version))
+        content = content.replace("<h2>Other files", f"{pull}<h2>Other files")
     return content.replace('href="', f'href="{url}')
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 import environment
-from builders import freezing, inventory
+from builders import changelog, freezing, inventory
 from builders.architectures import Architecture
 from builders.cache import Cache
 from builders.freezing import Frozen
@@ -45,7 +45,7 @@ def build(
     control.write_text(control.read_text().replace("@MAINTAINER@", maintainer))
     version = debian_version(freezing.version())
     stamp = int(freezing.commit_time())
-    (source / "debian" / "changelog").write_text(changelog(version, stamp, maintainer))
+    (source / "debian" / "changelog").write_text(debian_changelog(stamp, maintainer), "utf-8")
     # dpkg keeps modification times that are older than SOURCE_DATE_EPOCH. Reset them all, or the
     # package would depend on when the tree was cloned.
     for path in source.rglob("*"):
@@ -72,10 +72,11 @@ def debian_version(version: str) -> str:
     return re.sub(r"(?<=\d)\.?(a|b|rc|dev)(?=\d)", r"~\1", version)
 
 
-def changelog(version: str, stamp: int, maintainer: str) -> str:
+def debian_changelog(stamp: int, maintainer: str) -> str:
+    version = freezing.version()
     moment = datetime.datetime.fromtimestamp(stamp, datetime.UTC)
     return (
-        f"garage-lite ({version}) unstable; urgency=medium\n\n"
-        f"  * Version {version}.\n\n"
+        f"garage-lite ({debian_version(version)}) unstable; urgency=medium\n\n"
+        f"{changelog.debian_items(version)}\n\n"
         f" -- {maintainer}  {moment:%a, %d %b %Y %H:%M:%S} +0000\n"
     )

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 
 from garage_lite.core.lsm.manifest import FORMAT
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.overview_page import problem
 from tests.updates.programs import NEW, OLD, make_program
 from tests.updates.releases import serving_releases
@@ -21,6 +21,15 @@ def look(page, name):
         page.set_viewport_size({"width": width, "height": 800})
         check_fits(page)
         picture(page, f"{name}-{width}")
+
+
+def as_if_from_github(url):
+    def answer(route):
+        text = route.fetch(url=route.request.url.replace(NAME, "127.0.0.1")).text()
+        on_github = "https://github.example/ada/store/releases/latest/download/"
+        route.fulfill(body=text.replace(url, on_github), content_type="application/json")
+
+    return answer
 
 
 def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp_path):
@@ -51,6 +60,10 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
             expect(problem(page, f"{NEW} is available")).to_be_visible()
             look(page, "updates-overview")
             page.goto(f"{box.url}/#/settings/system")
+            changes = card.get_by_role("link", name="What is new")
+            expect(changes).to_have_attribute("href", f"{releases.url}index.html")
+            expect(page.get_by_role("link", name="Changelog")).to_be_visible()
+            look(page, "updates-offer")
             card.get_by_role("button", name="Install now").click()
             dialog = page.get_by_role("dialog")
             dialog.get_by_role("checkbox").check()
@@ -59,6 +72,10 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
             expect(card).to_contain_text("a library is missing")
             look(page, "updates-failed")
             assert "update_failed" in box.cli("json-api", "ListClusterTroubles")
+            page.route("**/GetUpdateStatus*", as_if_from_github(releases.url))
+            tag = f"https://github.example/ada/store/releases/tag/v{NEW}"
+            expect(changes).to_have_attribute("href", tag)
+            page.unroute_all(behavior="wait")
             releases.publish(broken, OLD, date="2020-01-01")
             card.get_by_role("button", name="Check for updates").click()
             expect(card).to_contain_text("The server sent an old list of releases")

@@ -10,7 +10,7 @@ from pathlib import Path
 import environment
 import publishing
 import release
-from builders import freezing, inventory, roots
+from builders import changelog, freezing, inventory, roots
 from builders.licences import Component
 from garage_lite.updates.program import own_architecture
 
@@ -43,6 +43,7 @@ class Publishing:
         self.write_program = lambda file, settings: file.write_text(self.version)
         self._monkeypatch = monkeypatch
         monkeypatch.setattr(freezing, "version", lambda: self.version)
+        monkeypatch.setattr(changelog, "section", lambda version: f"- News of **{version}**")
         monkeypatch.setattr(publishing, "WORK", directory / "work")
         monkeypatch.setattr(publishing, "build_products", self._products)
         monkeypatch.setattr(release, "with_packages", bool)

@@ -15,6 +15,7 @@ import build
 from builders import download_page, inventory, licences, security
 from builders.architectures import ARCHITECTURES
 from checks import firmware
+from garage_lite import __version__
 from image import boards, hardware, imager, initrd, system
 from image.boot import device_trees, drivers, raspberry
 from selftest import Failure
@@ -186,8 +187,10 @@ def test_a_pi_5_is_offered_its_own_image_and_the_common_updates(tmp_path: Path) 
     entries = json.loads(made.read_text())["os_list"]
     (offered,) = (each["url"] for each in entries if "pi5-64bit" in each["devices"])
     assert offered.endswith("-pi5.img.xz") and imager.architecture(Path(offered)) == "arm64"
-    download_page.write(tmp_path, "1.0", "https://example.org/")
-    introduction, *sections = (tmp_path / "index.html").read_text().split("<h2>")[:3]
+    download_page.write(tmp_path, __version__, "https://example.org/")
+    introduction, _news, _imager, *sections = (
+        (tmp_path / "index.html").read_text().split("<h2>")[:5]
+    )
     assert "No real board or PC has been tested" in introduction
     assert all("not tested on a real board" in each["description"] for each in entries)
     assert "Pi 500" in sections[0] and "Zero 2 W has little memory" in sections[1]

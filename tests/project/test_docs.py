@@ -184,10 +184,15 @@ def test_the_commits_of_releases_are_listed_once():
         assert not [commit for commit in RELEASES if commit in text.replace(listed, "")], name
 
 
-def test_older_releases_are_named_in_one_section():
-    older = section(PAGES["updating.md"], "Older releases")
+def test_older_releases_are_named_only_in_the_changelog():
     commits = section(EVERYTHING["docs/formats.md"], "Releases")
     release = rf"(?<![\d.])(?!{re.escape(__version__)})0\.\d\.0\b(?!\.\d)"
-    assert re.search(release, older)
-    for name, text in EVERYTHING.items():
-        assert not re.findall(release, text.replace(older, "").replace(commits, "")), name
+    naming = {n for n, text in EVERYTHING.items() if re.search(release, text.replace(commits, ""))}
+    assert naming == {"CHANGELOG.md", "changelog.md"}
+
+
+def test_the_changelog_has_every_release_and_is_in_the_manual():
+    assert PAGES["changelog.md"] == reference.changelog_page(), "run tests.support.reference"
+    versions = {__version__, *map(version_of, RELEASES)}
+    listed = re.findall(r"^## (\d.*)", EVERYTHING["CHANGELOG.md"], re.M)
+    assert listed == sorted(versions, key=lambda each: [*map(int, each.split("."))], reverse=True)

@@ -1,5 +1,5 @@
 """Generates the manual's lists of commands, settings, operations and metrics from the code, and
-the OpenAPI document from its types.
+the OpenAPI document from its types. It also copies CHANGELOG.md into the manual.
 
     python -m tests.support.reference
 
@@ -36,6 +36,7 @@ from garage_lite.web.s3.auth.actions import RULES
 from garage_lite.web.s3.dispatch import HANDLERS
 from garage_lite.web.s3.protocol.operations import OPERATIONS as S3_OPERATIONS
 from tests.support import openapi
+from tests.support.tiers import ROOT
 from tests.web.admin.conftest import lone_node
 
 MARKER = "The rest of this page is generated from the code.\n"
@@ -225,7 +226,13 @@ def page(name):
     return head + MARKER + "".join(f"\n{block}\n" for block in PAGES[name]())
 
 
+def changelog_page():
+    """Return CHANGELOG.md as a page of the manual, so that a box without internet has it too."""
+    return (ROOT / "CHANGELOG.md").read_text("utf-8").replace("](garage_lite/web/manual/", "](")
+
+
 if __name__ == "__main__":
+    (DIRECTORY / "changelog.md").write_text(changelog_page(), "utf-8")
     OPENAPI_FILE.write_text(openapi.text(), "utf-8")
     for name in PAGES:
         (DIRECTORY / name).write_text(page(name), "utf-8")

@@ -45,7 +45,15 @@ function Card({ status, reload }) {
       : html`<div><${AsyncButton} class="button" run=${() => reloadAfter(onNode("self", "CheckForUpdate", {}), reload)}>${t("update.check")}<//></div>`}</section>`;
 }
 
-function Release({ status: { available, waitingFor, updating, requested, error }, reload }) {
+/** The page that says what a release brings. GitHub has one for each release, and another server
+ * has one for the newest. */
+function releasePage(releaseUrl, version) {
+  const onGitHub = "/latest/download/";
+  if (!releaseUrl.endsWith(`/releases${onGitHub}`)) return `${releaseUrl}index.html`;
+  return `${releaseUrl.slice(0, -onGitHub.length)}/tag/v${encodeURIComponent(version)}`;
+}
+
+function Release({ status: { releaseUrl, available, waitingFor, updating, requested, error }, reload }) {
   const { version, needsConfirmation, refusal } = available;
   const [confirming, setConfirming] = useState(false);
   const install = ({ password }) =>
@@ -54,9 +62,11 @@ function Release({ status: { available, waitingFor, updating, requested, error }
   const note = refusal ? serverText(refusal) : waitingFor ? t(`update.wait_${waitingFor}`)
     : isBusy ? t("update.running") : needsConfirmation && t("update.needs_confirmation");
   const button = !refusal && !isBusy && html`<button class="button small" onClick=${() => setConfirming(true)}>${t("update.now")}</button>`;
-  return html`<${Notice} action=${button}>${t("alert.update_available.text", { version })} ${note}<//>
+  const changes = html`<a href=${releasePage(releaseUrl, version)} target="_blank" rel="noreferrer">${t("update.changes")}</a>`;
+  return html`<${Notice} action=${button}>${t("alert.update_available.text", { version })} ${note} ${changes}<//>
     ${confirming && html`<${FormDialog} title=${t("update.ready", { version })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${install} reload=${reload}>
       <p>${t("update.now_hint")} ${t("update.goes_back")}</p>
+      <p>${changes}</p>
       ${needsConfirmation && html`<${Check} label=${t("update.no_way_back")} required />`}
       <${Password} /><//>`}`;
 }
