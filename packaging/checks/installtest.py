@@ -36,7 +36,7 @@ from builders.cache import Cache
 from selftest import family
 
 SUITES: Final = ("bookworm", "trixie")
-PACKAGES: Final = ("systemd-sysv", "curl", "ca-certificates", "avahi-daemon", "nginx-light")
+PACKAGES: Final = ("systemd-sysv", "curl", "ca-certificates", "avahi-daemon", "nginx")
 BOOT_SECONDS_MAX: Final = 180
 ANSWER_SECONDS_MAX: Final = 180
 EXPOSURE_MAX: Final = 1.5

@@ -12,7 +12,6 @@ Besides the standard library, this may import only `garage_lite.core.text`, whic
 
 from __future__ import annotations
 
-import itertools
 import os
 import shutil
 import socket
@@ -21,7 +20,7 @@ import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.text.card import NAME, PROBLEM_NAME, Problem, Settings, parse, report
 from garage_lite.core.text.wifi import (
@@ -39,8 +38,14 @@ TEMPLATE: Final = Path(__file__).resolve().with_name(NAME)
 SUPPLICANT: Final = f"etc/wpa_supplicant/wpa_supplicant-{WIRELESS}.conf"
 CONTROL: Final = "/run/wpa_supplicant"
 POLL_SECONDS: Final = 5
-PATIENCE_SECONDS: Final = 60
-"""How long joining may take before the card reports a failure. It normally takes a few seconds."""
+POLLS_BEFORE_REPORT: Final = 8
+"""A scan or a handshake that is under way is no failure. Each normally takes a few seconds."""
+
+
+class _Situation(NamedTuple):
+    has_adapter: bool
+    sees_any_network: bool
+    sees_own_network: bool
 
 
 def apply(settings: Settings, root: Path) -> None:
@@ -115,8 +120,8 @@ def await_wifi(card: Path, root: Path) -> None:
     if wifi is None:
         return
     in_range: dict[bytes, str] = {}
-    reported = None
-    for attempt in itertools.count(1):
+    situation, polls_unchanged = None, 0
+    while True:
         time.sleep(POLL_SECONDS)
         status = _ask_supplicant("status")
         if (card / NAME).read_bytes() != content:
@@ -126,15 +131,16 @@ def await_wifi(card: Path, root: Path) -> None:
         # wpa_supplicant stops scanning on another network, so a network that it has seen is kept.
         if wifi.ssid.encode() not in in_range:
             in_range = networks_in_range(_ask_supplicant("scan_results")) or in_range
-        setting, cause = why_not_joined(wifi, in_range if status else None)
-        # The other networks in range come and go. That is no reason to write to the card again.
-        state = (bool(status), wifi.ssid.encode() in in_range)
-        if attempt * POLL_SECONDS >= PATIENCE_SECONDS and state != reported:
+        # Each situation is reported once, so that a box without Wi-Fi does not wear out its card.
+        now = _Situation(bool(status), bool(in_range), wifi.ssid.encode() in in_range)
+        polls_unchanged = polls_unchanged + 1 if now == situation else 0
+        situation = now
+        if polls_unchanged == POLLS_BEFORE_REPORT:
+            setting, cause = why_not_joined(wifi, in_range if now.has_adapter else None)
             line = found.wifi_lines.get(setting, found.wifi_lines["ssid"])
             _write_report(card, sorted([*found.problems, Problem(line, setting, cause)]))
             os.sync()
             print(cause, flush=True)
-            reported = state
     _write(root / SUPPLICANT, without_other_keys((root / SUPPLICANT).read_text(), wifi), 0o600)
     problems = [each for each in found.problems if each.setting not in ("ssid", "password")]
     _write(card / NAME, found.remainder_after_joining if problems else TEMPLATE.read_text(), 0o600)

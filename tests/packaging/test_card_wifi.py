@@ -150,9 +150,15 @@ def test_a_router_or_an_adapter_that_comes_late(box):
         reports.append(box.problem.read_text())
         vars(box).update(facts)
 
-    box.events = {100: lambda: change(has_adapter=True), 200: lambda: change(routers=routers)}
+    box.events = {
+        100: lambda: change(has_adapter=True),
+        110: change,
+        200: lambda: change(routers={"Next door": routers["Next door"]}),
+        300: lambda: change(routers=routers),
+    }
     box.require_success()
-    assert "no Wi-Fi adapter" in reports[0] and "no other network either" in reports[1]
+    assert "no Wi-Fi adapter" in reports[0] == reports[1], "the first scan may still be running"
+    assert "no other network either" in reports[2] and 'It sees "Next door"' in reports[3]
 
 
 def test_a_wrong_password_keeps_the_network_that_worked(box):
