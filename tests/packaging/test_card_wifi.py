@@ -3,6 +3,7 @@
 The answers of wpa_cli are in the form that version 2.10 prints. `imagetest` runs the real one.
 """
 
+import functools
 import hashlib
 import re
 
@@ -15,6 +16,7 @@ from image import settings
 PASSWORD = "correct horse"
 TYPED = f'hostname = "nas"\n[wifi]\nssid = "Café"\npassword = "{PASSWORD}"\ncountry = "FR"\n'
 WPA2, OPEN, WPA3 = "[WPA2-PSK-CCMP][ESS]", "[ESS]", "[WPA2-SAE-CCMP][ESS]"
+derived = functools.cache(hashlib.pbkdf2_hmac)
 
 
 class PowerCut(Exception):
@@ -34,6 +36,7 @@ class Box:
         self.seconds = self.syncs = 0
         self.events = {}
         monkeypatch.setattr(settings, "_ask_supplicant", self.answer)
+        monkeypatch.setattr(hashlib, "pbkdf2_hmac", derived)  # Each poll derives the same keys.
         monkeypatch.setattr(settings.time, "sleep", self.sleep)
         monkeypatch.setattr(settings.os, "sync", self.sync)
 
@@ -43,11 +46,11 @@ class Box:
     def sleep(self, seconds):
         self.seconds += seconds
         self.events.pop(self.seconds, bool)()
-        if self.seconds > 3600:
+        if self.seconds > 400:
             raise PowerCut
 
     def start(self):
-        """Run for up to an hour. Return the problem file's text."""
+        """Run for some minutes. Return the problem file's text."""
         self.seconds = self.syncs = 0
         if settings.apply_card(self.card, self.root)[0].wifi:
             try:
@@ -62,7 +65,7 @@ class Box:
         for number, (hex_name, access) in enumerate(entries):
             name = bytes.fromhex(hex_name)
             flags, password = self.routers.get(name.decode(), ("", ""))
-            key = hashlib.pbkdf2_hmac("sha1", password.encode(), name, 4096, 32).hex()
+            key = derived("sha1", password.encode(), name, 4096, 32).hex()
             if access == {WPA2: f"psk={key}", OPEN: "key_mgmt=NONE"}.get(flags):
                 return number, name.decode()
         return None
