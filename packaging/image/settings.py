@@ -24,12 +24,13 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.text.card import NAME, PROBLEM_NAME, Problem, Settings, parse, report
 from garage_lite.core.text.wifi import (
-    Wifi,
     has_joined,
     networks_in_range,
     why_not_joined,
-    with_network,
-    without_other_keys,
+    with_country,
+    with_network_on_trial,
+    with_trial_passed,
+    without_trial,
 )
 
 CARD: Final = Path("/boot/firmware")
@@ -55,8 +56,7 @@ def apply(settings: Settings, root: Path) -> None:
         _write(root / "etc/hostname", f"{settings.hostname}\n", 0o644)
     if settings.ssh_key:
         _write(root / "etc/ssh/authorized_keys", f"{settings.ssh_key}\n", 0o600)
-    if settings.wifi:
-        _add_network(root / SUPPLICANT, settings.wifi)
+    _update_networks(root / SUPPLICANT, settings)
     if settings.no_uas:
         _write(root / "etc/garage-lite-no-uas", f"{settings.no_uas}\n", 0o644)
     data = root / "var/lib/garage-lite"
@@ -68,10 +68,16 @@ def apply(settings: Settings, root: Path) -> None:
     os.sync()
 
 
-def _add_network(file: Path, wifi: Wifi) -> None:
-    text = with_network(file.read_text() if file.exists() else "", *wifi)
-    control = f"ctrl_interface={CONTROL}\n"  # for `_ask_supplicant`
-    _write(file, text if control in text else control + text, 0o600)
+def _update_networks(file: Path, settings: Settings) -> None:
+    """A network from the card that has never worked is known only while the card names it."""
+    before = file.read_text() if file.exists() else ""
+    text = with_country(without_trial(before), settings.country)
+    if settings.wifi:
+        text = with_network_on_trial(text, settings.wifi)
+        control = f"ctrl_interface={CONTROL}\n"  # for `_ask_supplicant`
+        text = text if control in text else control + text
+    if text != before:
+        _write(file, text, 0o600)
 
 
 def _write(path: Path, text: str, mode: int) -> None:
@@ -89,8 +95,7 @@ def apply_card(card: Path, root: Path) -> tuple[Settings, str]:
     """Apply the card's usable settings, and remove all but the Wi-Fi's from it. Return them, and
     the report on the other lines, which is "" if there are none."""
     found = parse((card / NAME).read_bytes())
-    if found.settings != Settings():
-        apply(found.settings, root)
+    apply(found.settings, root)
     text = _write_report(card, found.problems)
     has_applied_others = found.settings._replace(wifi=None) != Settings()
     if has_applied_others:
@@ -141,7 +146,7 @@ def await_wifi(card: Path, root: Path) -> None:
             _write_report(card, sorted([*found.problems, Problem(line, setting, cause)]))
             os.sync()
             print(cause, flush=True)
-    _write(root / SUPPLICANT, without_other_keys((root / SUPPLICANT).read_text(), wifi), 0o600)
+    _write(root / SUPPLICANT, with_trial_passed((root / SUPPLICANT).read_text()), 0o600)
     problems = [each for each in found.problems if each.setting not in ("ssid", "password")]
     _write(card / NAME, found.remainder_after_joining if problems else TEMPLATE.read_text(), 0o600)
     _write_report(card, problems)
@@ -162,10 +167,11 @@ def main() -> None:
     settings, problems = apply_card(CARD, Path("/"))
     if settings.hostname:
         socket.sethostname(settings.hostname)
-    if settings.wifi:
-        units = ["garage-lite-wifi.service"]
-        if Path("/sys/class/net", WIRELESS).exists():  # Otherwise udev starts it with the adapter.
-            units.insert(0, f"wpa_supplicant@{WIRELESS}.service")
+    units = ["garage-lite-wifi.service"] if settings.wifi else []
+    has_adapter = Path("/sys/class/net", WIRELESS).exists()  # If not, udev starts that unit later.
+    if has_adapter and (settings.wifi or settings.country):
+        units.insert(0, f"wpa_supplicant@{WIRELESS}.service")
+    if units:
         subprocess.run(["systemctl", "restart", "--no-block", *units], check=True)
     if settings.no_uas:  # udev has already handled the disks that are connected
         subprocess.run(["/usr/local/sbin/garage-lite-usb"], check=True)

@@ -89,7 +89,8 @@ class Box:
         assert self.start() == "" and self.joined()[1] == "Café"
         assert [path.name for path in self.card.iterdir()] == ["garage-lite.toml"]
         assert self.file.read_text() == settings.TEMPLATE.read_text()
-        assert self.networks.read_text().count("Café".encode().hex()) == 1
+        assert self.networks.read_text().count("network={") == 1
+        assert self.start() == "" and self.joined()[1] == "Café"
         assert PASSWORD not in self.networks.read_text()
 
 
@@ -178,6 +179,26 @@ def test_the_consoles_network_outlasts_wrong_settings_on_the_card(box):
     box.networks.write_text(with_network(box.networks.read_text(), "Café", PASSWORD, ""))
     for _ in range(10):
         assert "no Wi-Fi network of this name" in box.start() and box.joined()[1] == "Café"
+
+
+def test_a_network_that_never_worked_goes_with_its_lines_but_a_known_one_stays(box):
+    box.networks.write_text(with_network("", "Café", PASSWORD, ""))
+    routers, box.routers = box.routers, {}
+    for text in ('ssid = "Hmoe"', TYPED):
+        box.file.write_text(text)
+        assert "no Wi-Fi network of this name" in box.start()
+        box.file.write_text("")
+        assert box.start() == "" and "NONE" not in box.networks.read_text()
+    box.routers = routers
+    assert box.joined() == (0, "Café")
+
+
+def test_a_wrong_country_is_corrected_alone_after_the_box_has_joined(box):
+    box.file.write_text(TYPED.replace('"FR"', '"France"'))
+    assert "Line 5: country must be" in box.start() and PASSWORD not in box.file.read_text()
+    box.correct("France", "FR")
+    box.require_success()
+    assert "country=FR\n" in box.networks.read_text()
 
 
 def test_no_password_stays_beside_another_problem(box):

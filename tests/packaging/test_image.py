@@ -19,7 +19,7 @@ import pytest
 from garage_lite.cli.grammar import COMMANDS
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.text.card import Settings
-from garage_lite.core.text.wifi import Wifi, with_network
+from garage_lite.core.text.wifi import Wifi, with_network, with_network_on_trial
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.admin.manual import DIRECTORY
 from garage_lite.web.console.auth.origin_check import OriginCheck
@@ -53,7 +53,7 @@ def test_the_template_sets_nothing_and_its_examples_are_right() -> None:
     assert settings.parse(settings.TEMPLATE.read_bytes())[:2] == (Settings(), [])
     examples = re.sub(r'(?m)^#(?=\[|\w+ = ")', "", settings.TEMPLATE.read_text())
     found = settings.parse(examples.replace("AAAA...", "A" * 68).encode()).settings
-    assert all(found) and found.wifi is not None and all(found.wifi)
+    assert all(found._replace(country="DE")) and found.wifi is not None and all(found.wifi)
 
 
 def test_a_bad_line_is_reported_and_the_rest_is_applied(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_settings_survive_a_power_cut(tmp_path: Path) -> None:
         assert (box.directory / "etc/hostname").read_text() == "garage-2\n"
         assert (box.directory / "etc/ssh/authorized_keys").read_text() == f"{KEY}\n"
         wifi = box.directory / "etc/wpa_supplicant/wpa_supplicant-wlan0.conf"
-        assert wifi.read_text().endswith(with_network("", *found.wifi).partition("\n")[2])
+        assert wifi.read_text().endswith(with_network_on_trial("", found.wifi))
         assert wifi.stat().st_mode & 0o777 == 0o600
 
 

@@ -48,6 +48,8 @@ class Settings(NamedTuple):
     wifi: Wifi | None = None
     no_uas: str = ""
     """IDs of USB disk bridges such as 152d:0578, separated by spaces, or "none"."""
+    country: str = ""
+    """The Wi-Fi's country, if the file has no other Wi-Fi setting. It is for the known networks."""
 
 
 class Problem(NamedTuple):
@@ -108,13 +110,16 @@ def parse(content: bytes) -> Card:
             problems.append(Problem(line, entry.name, message))
     commented = list(_commented_wifi(lines))
     problems += _still_commented(commented, values, problems)
-    wifi = _wifi(values, used, problems)
+    mentioned = {*values, *(each.setting for each in problems)}
+    has_network = bool(mentioned & {"ssid", "password"})
+    wifi = _wifi(values, used, problems) if has_network else None
+    country = "" if has_network else values.get("country", "")
     named = (values.get(name, "") for name in ("hostname", "setup_code", "ssh_key"))
     hostname, setup_code, ssh_key = named
-    settings = Settings(hostname, setup_code, ssh_key, wifi, values.get("no_uas", ""))
+    settings = Settings(hostname, setup_code, ssh_key, wifi, values.get("no_uas", ""), country)
 
-    of_wifi = [each for each in used if each.name in _WIFI]
-    others = [each for each in used if each.name not in _WIFI]
+    of_wifi = [each for each in used if has_network and each.name in _WIFI]
+    others = [each for each in used if each not in of_wifi]
     unusable_passwords = [
         _Entry(range(each.line - 1, each.line), "password", "")
         for each in problems
@@ -176,12 +181,6 @@ def _wifi(values: Mapping[str, str], used: list[_Entry], problems: list[Problem]
             message = f"Wi-Fi was not set up, because there is no usable {missing}."
             problems.append(Problem(first, missing, message))
         return None
-    if "country" in failed:
-        message = (
-            "Wi-Fi is used without a country. To add one after the box has joined the network,"
-            " enter all Wi-Fi settings again."
-        )
-        problems.append(Problem(first, "country", message))
     return Wifi(*(values.get(name, "") for name in _WIFI))
 
 

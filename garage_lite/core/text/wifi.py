@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 NETWORKS_MAX: Final = 8
 NAMES_SHOWN_MAX: Final = 10
 _PRIORITY: Final = "\tpriority=1\n"
+_ON_TRIAL: Final = '\tid_str="on-trial"\n'
+"""Marks an entry from the card that has never worked. wpa_supplicant only passes this label on."""
 _BLOCK: Final = re.compile(r"^network=\{\n.*?^\}\n", re.MULTILINE | re.DOTALL)
 _COUNTRY: Final = re.compile(r"^country=.*\n", re.MULTILINE)
 
@@ -27,40 +29,55 @@ class Wifi(NamedTuple):
 
 def with_network(text: str, network: str, passphrase: str, country: str) -> str:
     """Return the wpa_supplicant.conf(5) text with a network added at the highest priority."""
-    block = _block(network, passphrase)
-    kept = [each for each in _blocks(text) if each != block]
-    others = _BLOCK.sub("", text)
-    if country:
-        others = f"country={country}\n{_COUNTRY.sub('', others)}"
-    preferred = block.replace("}\n", f"{_PRIORITY}}}\n")
+    return _with_first(text, Wifi(network, passphrase, country), mark="")
+
+
+def with_network_on_trial(text: str, wifi: Wifi) -> str:
+    """Like `with_network`, but mark a new entry, so that `without_trial` can remove it again."""
+    text = without_trial(text)
+    is_known = _block(wifi) in map(_plain, _BLOCK.findall(text))
+    return _with_first(text, wifi, mark="" if is_known else _ON_TRIAL)
+
+
+def without_trial(text: str) -> str:
+    """Remove the entry that has never worked.
+
+    With a mistyped name or a forgotten password, it would join anyone's open network of that name.
+    """
+    return _BLOCK.sub(lambda block: "" if _ON_TRIAL in block[0] else block[0], text)
+
+
+def with_trial_passed(text: str) -> str:
+    return text.replace(_ON_TRIAL, "")
+
+
+def with_country(text: str, country: str) -> str:
+    """An empty country leaves the text as it is."""
+    return f"country={country}\n{_COUNTRY.sub('', text)}" if country else text
+
+
+def _with_first(text: str, wifi: Wifi, mark: str) -> str:
+    block = _block(wifi)
+    known = [each.replace(_PRIORITY, "") for each in _BLOCK.findall(text)]
+    kept = [each for each in known if _plain(each) != block]
+    preferred = block.replace("}\n", f"{mark}{_PRIORITY}}}\n")
+    others = with_country(_BLOCK.sub("", text), wifi.country)
     return "".join([others, preferred, *kept[: NETWORKS_MAX - 1]])
 
 
-def without_other_keys(text: str, wifi: Wifi) -> str:
-    """Remove the entries that have this network's name, but another password or none.
-
-    Without a password, such an entry would join anyone's open network of that name.
-    """
-    own, name = _block(wifi.ssid, wifi.password), f"\tssid={wifi.ssid.encode().hex()}\n"
-    for block in _BLOCK.findall(text):
-        if name in block and block.replace(_PRIORITY, "") != own:
-            text = text.replace(block, "")
-    return text
-
-
-def _block(network: str, passphrase: str) -> str:
-    """The file stores the derived key instead of the passphrase, which may also be used elsewhere.
+def _block(wifi: Wifi) -> str:
+    """The file stores the derived key instead of the password, which may also be used elsewhere.
     The network name is hex-encoded, so that it cannot be interpreted as configuration syntax."""
-    name = network.encode()
+    name = wifi.ssid.encode()
     access = "key_mgmt=NONE"
-    if passphrase:
-        key = hashlib.pbkdf2_hmac("sha1", passphrase.encode(), name, 4096, 32)
+    if wifi.password:
+        key = hashlib.pbkdf2_hmac("sha1", wifi.password.encode(), name, 4096, 32)
         access = f"psk={key.hex()}"
     return f"network={{\n\tscan_ssid=1\n\tssid={name.hex()}\n\t{access}\n}}\n"
 
 
-def _blocks(text: str) -> list[str]:
-    return [each.replace(_PRIORITY, "") for each in _BLOCK.findall(text)]
+def _plain(block: str) -> str:
+    return block.replace(_PRIORITY, "").replace(_ON_TRIAL, "")
 
 
 def has_joined(wifi: Wifi, text: str, status: str) -> bool:
@@ -71,9 +88,9 @@ def has_joined(wifi: Wifi, text: str, status: str) -> bool:
     wpa_supplicant numbers the entries from 0, in the order of the file.
     """
     fields = dict(re.findall(r"(?m)^(\w+)=(.*)$", status))
-    entries = {str(number): block for number, block in enumerate(_blocks(text))}
+    entries = {str(number): _plain(block) for number, block in enumerate(_BLOCK.findall(text))}
     used = entries.get(fields.get("id", ""))
-    return fields.get("wpa_state") == "COMPLETED" and used == _block(wifi.ssid, wifi.password)
+    return fields.get("wpa_state") == "COMPLETED" and used == _block(wifi)
 
 
 def networks_in_range(scan_results: str) -> dict[bytes, str]:
