@@ -66,6 +66,8 @@ if TYPE_CHECKING:
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
 APPLIANCE_CONFIG_FILE: Final = "/var/lib/garage-lite/garage.toml"
 """The configuration file that the wizard writes on an appliance."""
+APPLIANCE_CODE_FILE: Final = "/var/lib/garage-lite/setup-code"
+"""It exists while that appliance waits for its owner."""
 
 
 @dataclass(frozen=True)
@@ -354,6 +356,11 @@ def embedded(environ: Mapping[str, str], flags: GlobalFlags, entropy: Entropy | 
     secret_file = os.path.join(directory, "rpc_secret")
     own = flags.rpc_secret is None and flags.rpc_secret_file is None
     if own and not os.path.exists(secret_file):
+        if entropy is None and os.path.exists(APPLIANCE_CODE_FILE):
+            raise ConfigError(
+                "this box is not set up yet: open its console in a browser, and enter the code"
+                " that `garage-lite setup-code` prints"
+            )
         if entropy is None:
             raise ConfigError(
                 f"no configuration: {DEFAULT_CONFIG_FILE} does not exist and no node was started"

@@ -26,6 +26,7 @@ from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.bucket_settings import POLICY
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.features import Feature
 from garage_lite.node import Node
 from garage_lite.server.default_bucket import fetch_catalog
@@ -134,6 +135,15 @@ async def ensure_root_key(node: Node, key_id: str, secret: str) -> None:
         log.warning(
             "MINIO_ROOT_USER is ignored: the access key %s was deleted, and its id cannot be used"
             " again",
+            key_id,
+        )
+        return
+    if key.secret != secret and is_placeholder(key.secret):
+        # The owner was told to replace that password, so doing it must not stop the node.
+        log.error(
+            "The access key %s still has its old secret, which is a placeholder, because a key's"
+            " secret cannot be changed. Change MINIO_ROOT_USER as well: the new key then takes over"
+            " the buckets, and the old one expires",
             key_id,
         )
         return

@@ -217,6 +217,8 @@ def set_up(box: Box) -> str:
     _require(code is not None, f"no setup code above the login prompt: {issue}")
     assert code is not None
     _require(box.run("garage-lite", "setup-code").strip() == code[1], "the command's code differs")
+    early = box.run("sh", "-c", "garage-lite troubles 2>&1", check=False)
+    _require("not set up yet" in early, f"before the wizard, a command says: {early}")
     steps: tuple[tuple[str, dict[str, str]], ...] = (
         ("claim", {"code": code[1], "password": password}),
         ("storage", {"place": "/var/lib/garage-lite/storage"}),

@@ -1,8 +1,10 @@
 """A placeholder that no shell replaced never becomes a secret, and the owner is told."""
 
+import contextlib
 import json
 import os
 import subprocess
+from urllib.request import urlopen
 
 import pytest
 
@@ -22,7 +24,7 @@ FROM_A_GUIDE = "$(openssl rand -base64 32)"
     [
         *(FROM_A_GUIDE, f'"{FROM_A_GUIDE}"', f"\ufeff{FROM_A_GUIDE}\r\n", "`openssl rand -hex 32`"),
         *("${TOKEN}", "${TOKEN:-change me}", "$APP_SECRET", "$S3_KEY", "$password", "$(TOKEN)"),
-        *("{{ admin_token }}", "<your token>"),
+        *("{{ admin_token }}", "<your token>", "$${TOKEN}", "%TOKEN%", f"{FROM_A_GUIDE} # random"),
     ],
 )
 def test_placeholders(text):
@@ -146,19 +148,73 @@ def test_provisioning_creates_nothing_with_a_placeholder(tmp_path, line):
         assert node.asked("ListKeys") == node.asked("ListBuckets") == []
 
 
-def test_a_key_of_an_older_release_keeps_working_and_is_reported(tmp_path, monkeypatch):
-    file, key = tmp_path / "users.toml", Key("app", "$APP_SECRET")
-    file.write_text(f'[users.app]\nsecret = "{key.secret_key}"\npolicies = ["readwrite"]\n')
-    monkeypatch.setenv("GARAGE_LITE_PROVISION_FILE", str(file))
-    node = NodeProcess(tmp_path)
+@contextlib.contextmanager
+def running_0_5_0(node, tmp_path, **options):
     (release,) = (each for each in RELEASES if version_of(each) == "0.5.0")
-    with monkeypatch.context() as released:
+    with pytest.MonkeyPatch.context() as released:
         released.chdir(extract_release(release, tmp_path / "old", ["garage_lite"]))
         released.setenv("PYTHONPATH", os.getcwd())
-        with node.running():
-            until(lambda: "file is applied" in node.log.read_text(), log=node.log_tail)
+        with node.running(**options):
+            assert "0.5.0" in node.cli("--version")
+            yield
+
+
+def require_private(node):
+    url = f"http://127.0.0.1:{node.admin_port}"
+    for path in ("/status", "/metrics", "/health"):
+        with urlopen(url + path) as page:
+            assert b"placeholder" not in page.read()
+
+
+def test_a_provisioned_key_of_an_older_release_works_until_the_owner_ends_it(tmp_path, monkeypatch):
+    file, key = tmp_path / "users.toml", Key("app", "$APP_SECRET")
+    user = f'[users.app]\nsecret = "{key.secret_key}"\npolicies = ["readwrite"]\n'
+    file.write_text(user)
+    monkeypatch.setenv("GARAGE_LITE_PROVISION_FILE", str(file))
+    node = NodeProcess(tmp_path)
+    with running_0_5_0(node, tmp_path):
+        until(lambda: "file is applied" in node.log.read_text(), log=node.log_tail)
     with node.running(lay_out=False), node.s3_client(key) as client:
         assert client.call("PUT", "photos").status == 200
         assert subjects(node, "placeholder_key") == ["app"]
-        node.cli("key", "set", "app", "--expires-in", "1s")
-        until(lambda: not subjects(node, "placeholder_key"))
+        require_private(node)
+    file.write_text(f"{user}disabled = true")
+    with node.running(lay_out=False):
+        assert subjects(node, "placeholder_key") == []
+        node.cli("key", "delete", "--yes", "app")
+    with node.running(lay_out=False):
+        assert node.asked("ListKeys") == []
+
+
+def test_a_first_key_of_an_older_release_is_replaced_step_by_step(tmp_path):
+    node, old = VolumeProcess(tmp_path), Key("first", FROM_A_GUIDE)
+    node.root_key = old
+    with running_0_5_0(node, tmp_path, lay_out=False), node.s3_client(old, "us-east-1") as client:
+        assert client.call("PUT", "photos").status == 200
+    for node.root_key, answer, reported in (
+        (old, 200, ["first"]),
+        (Key("first", "a secret that the owner chose"), 200, ["first"]),
+        (Key("second", "a secret that the owner chose"), 403, []),
+    ):
+        with node.running(lay_out=False), node.s3_client(old, "us-east-1") as client:
+            assert client.call("GET", "photos").status == answer
+            assert subjects(node, "placeholder_key") == reported
+            require_private(node)
+    assert "Change MINIO_ROOT_USER as well" in node.log.read_text()
+
+
+def test_a_backup_of_an_older_release_goes_on_and_is_reported(tmp_path):
+    node, backup = NodeProcess(tmp_path), tmp_path / "backup"
+    old = {"GARAGE_BACKUP_PASSPHRASE": FROM_A_GUIDE}
+    with running_0_5_0(node, tmp_path):
+        assert not run(node, "backup", "schedule", backup, "--encrypt", **old).returncode
+        node.cli("backup", "run")
+    with node.running(lay_out=False):
+        node.cli("backup", "run")
+        assert subjects(node, "placeholder_passphrase") == [str(backup)]
+        require_private(node)
+        verified = run(node, "backup", "verify", backup, **old)
+        assert verified.returncode == 0 and "is a placeholder" in verified.stderr
+        new = {"GARAGE_BACKUP_NEW_PASSPHRASE": "seven green lanterns at the gate"}
+        assert not run(node, "backup", "passphrase", backup, **new).returncode
+        assert subjects(node, "placeholder_passphrase") == []

@@ -22,6 +22,7 @@ from garage_lite.config.outgoing import configure_command
 from garage_lite.core.health.backups import FRIEND_PREFIX, RETENTION_FIELDS
 from garage_lite.core.text.normalize import printable, trim
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location, Waiting, is_remote, normal_address
@@ -33,6 +34,10 @@ from garage_lite.system import SystemClock
 from garage_lite.units import parse_count
 from garage_lite.web.admin.protocol.fields import format_date
 
+_PLACEHOLDER_WARNING: Final = (
+    "Warning: this passphrase is a placeholder, which anyone could guess."
+    " `garage-lite backup passphrase` changes it."
+)
 PASSPHRASE_VARIABLE: Final = "GARAGE_BACKUP_PASSPHRASE"
 KEY_VARIABLES: Final = ("BACKUP_ACCESS_KEY_ID", "BACKUP_SECRET_ACCESS_KEY")
 _NEWER_UNUSABLE: Final = (
@@ -194,6 +199,8 @@ async def location_of(
             warn_if_weak(location.passphrase)
     elif is_encrypted:
         passphrase = location.passphrase or ask_passphrase(address)
+        if is_placeholder(passphrase):
+            print(_PLACEHOLDER_WARNING, file=sys.stderr)
         location = replace(location, passphrase=passphrase, encrypt=True)
     elif location.passphrase is not None and not location.encrypt:
         warn_unencrypted(address)

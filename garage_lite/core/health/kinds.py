@@ -60,6 +60,8 @@ class ConditionKind:
     """It is about a node that is down, so the reporter records it."""
     is_shared: bool = False
     """All nodes find it alike, so the reporter records it. A person ends it, without an alert."""
+    is_private: bool = False
+    """It names a person, a bucket or a weakness, so the public status page leaves it out."""
     is_about_disk: bool = False
     """It is about the state of the disk at `path`."""
     fails_writes: bool = False

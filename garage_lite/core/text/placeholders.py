@@ -17,14 +17,16 @@ from garage_lite.core.text.normalize import unquote
 _FORMS: Final = (
     r"\$\(.+\)",  # a shell's command, or a variable of Kubernetes
     r"`[^`]+ [^`]+`",  # a command in the older form
-    r"\$\{.+\}",
+    r"\$?\$\{.+\}",  # Compose writes $$ for $.
+    r"%[A-Z_]+%",  # a variable of Windows
     # People write $ for the letter S, so a name such as $ecretPassword or $up3rs3cr3t is a secret.
     r"\$[A-Z_][A-Z0-9_]*",
     r"\$[a-z_]+",
     r"\{\{.+\}\}",  # a template of Ansible or Helm
     r"<[A-Za-z][A-Za-z _'-]*>",  # as in <your token>
 )
-_PLACEHOLDER: Final = re.compile("|".join(_FORMS))
+_PLACEHOLDER: Final = re.compile(rf"({'|'.join(_FORMS)})(\s+#.*)?")
+"""In an env file of Docker, a comment at the end of the line becomes part of the value."""
 
 
 def is_placeholder(secret: str) -> bool:

@@ -34,6 +34,7 @@ from garage_lite.core.health.backups import (
 )
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
+from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.node import Node
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
@@ -82,6 +83,8 @@ class BackupObservation:
     """Either "paused", or "running" if a long run is making progress."""
     damaged_ms: int | None = None
     """When older generations were found to have lost data, if that was recently."""
+    has_placeholder: bool = False
+    """Whether its passphrase is a placeholder, which an older release accepted."""
 
 
 class _Prepared(NamedTuple):
@@ -169,6 +172,7 @@ class BackupService(Destinations):
                 each.is_encrypted and self.secrets.of(each.address).is_unconfirmed,
                 _overdue_because(each, now_ms),
                 each.damage_news_ms(now_ms),
+                each.is_encrypted and is_placeholder(self.passphrase_of(each.address) or ""),
             )
             for each in self.record.destinations
             if not self.node.platform.is_trial_restore

@@ -53,12 +53,13 @@ async def provisioned(admin: AdminContext, path: str) -> AsyncIterator[None]:
 def _refuse_new_placeholders(admin: AdminContext, wanted: Declaration, path: str) -> None:
     """Raise ConfigError if the file would create a key whose secret is a placeholder.
 
-    An older release may have created the key from this file. The node must then still start, and
-    `troubles` reports that key.
+    An older release may have created the key from this file. The node must then still start,
+    also after the owner has deleted that key, as `troubles` advises.
     """
+    known = {key.id for key in (*admin.catalog.access_keys(), *admin.catalog.deleted_keys())}
     for user in wanted.users:
         for key in user.keys:
-            if is_placeholder(key.secret) and admin.catalog.key(key.id) is None:
+            if is_placeholder(key.secret) and key.id not in known:
                 raise ConfigError(
                     f"{path}: users.{user.account}: the secret is a placeholder, such as $NAME or"
                     " $(command), that nothing has replaced. Give the secret itself, or use"

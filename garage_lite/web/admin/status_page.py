@@ -19,9 +19,7 @@ from garage_lite.core.workers.runtime.runner import WorkerStatus
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings
 from garage_lite.web.admin.handlers.event_messages import notice_text, sentence_of
-from garage_lite.web.admin.handlers.full_quotas import QUOTA_FULL
 from garage_lite.web.admin.handlers.health_reports import cluster_state
-from garage_lite.web.admin.handlers.mass_changes import MASS_CHANGE
 from garage_lite.web.admin.handlers.statistics import stored_totals
 from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 from garage_lite.web.i18n import size_text, translate
@@ -92,7 +90,7 @@ async def health_summary(
     remarks = [
         sentence_of(HealthEvent(since_ms, Transition.BEGUN, problem), language)
         for problem, since_ms in state.problems
-        if problem.kind not in (QUOTA_FULL, MASS_CHANGE)  # They name a person or a bucket.
+        if not problem.kind.is_private
     ]
     if not context.layout.ready:
         return "warn", t("status.no_role"), [*remarks, t("status.no_role_hint")]

@@ -126,3 +126,10 @@ _found_by(lambda each: {} if each.is_unconfirmed else None, PASSPHRASE_UNCONFIRM
 _found_by(
     lambda each: None if each.damaged_ms is None else {"at": each.damaged_ms}, HISTORY_DAMAGED
 )
+
+
+@finds(ConditionKind("placeholder_passphrase", "replace_passphrase", "settings", is_private=True))
+def _placeholder_passphrases(context: AdminContext, is_reported: bool) -> Details:
+    for backup in _destinations(context):
+        if backup.has_placeholder:
+            yield {"subject": backup.address}

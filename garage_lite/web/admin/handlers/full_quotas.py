@@ -36,6 +36,7 @@ QUOTA_FULL: Final = ConditionKind(
     "quota_full",
     _remedy,
     topic=lambda detail: "account_quota_full" if "account" in detail else None,
+    is_private=True,
 )
 
 

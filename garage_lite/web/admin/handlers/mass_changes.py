@@ -49,6 +49,7 @@ MASS_CHANGE: Final = ConditionKind(
     _remedy,
     topic=_topic,
     is_shared=True,
+    is_private=True,
 )
 
 
