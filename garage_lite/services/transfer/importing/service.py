@@ -194,18 +194,18 @@ class Imports:
     async def start_set_aside(self, name: str, *, separate: bool) -> ImportRecord:
         """Like `start`, for all buckets of the set-aside rows with this name."""
         storage = self._context.storage
-        record = ImportRecord(
-            id=storage.entropy.token(8).hex(),
-            url=f"{SET_ASIDE}/{name}",
-            admin_url="",
-            options=ImportOptions(keep_both=True, separate=separate),
-            is_whole_source=True,
-            buckets=[],
-            started_ms=storage.clock.now_ms(),
-            format=SET_ASIDE_FORMAT,
-            set_aside=name,
-        )
         with self._context.set_aside.in_use(name):
+            record = ImportRecord(
+                id=storage.entropy.token(8).hex(),
+                url=f"{SET_ASIDE}/{name}",
+                admin_url="",
+                options=ImportOptions(keep_both=True, separate=separate),
+                is_whole_source=True,
+                buckets=[],
+                started_ms=storage.clock.now_ms(),
+                format=SET_ASIDE_FORMAT,
+                set_aside=name,
+            )
             return await asyncio.shield(self._begin(record, FolderAccess(record.url)))
 
     async def _begin(

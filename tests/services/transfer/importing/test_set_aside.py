@@ -257,8 +257,9 @@ async def test_the_rows_stay_while_it_runs_and_it_resumes_after_a_restart(site, 
         await write(site, "large", LARGE)
         await write(site, "small", b"x")
         await write(site, "moved", b"y")
-    with pytest.raises(InvalidArgument, match="No rows are set aside"):
-        await site.imports.start_set_aside("../meta", separate=False)
+    for name in ("../meta", ""):
+        with pytest.raises(InvalidArgument, match="No rows are set aside"):
+            await site.imports.start_set_aside(name, separate=False)
     is_reading = asyncio.Event()
 
     async def hang(block):
