@@ -32,6 +32,11 @@ _BUS = """\
 """A session bus that starts no services, so that none outlives the test."""
 
 
+def _is_group_alive(group):
+    states = subprocess.run(["ps", "-Lo", "stat=", "-s", str(group)], capture_output=True).stdout
+    return any(not state.startswith(b"Z") for state in states.split())
+
+
 class Drive:
     """A new member's key from "Connect a device", for all their folders or only for SUBFOLDER.
 
@@ -86,6 +91,9 @@ class Drive:
             finally:
                 with suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+                # A child that is still exiting keeps its files open, and the mount busy.
+                until(lambda: not _is_group_alive(process.pid))
 
     def _read(self, key, **version):
         with closing(self._s3.get_object(Bucket=self.bucket, Key=key, **version)["Body"]) as body:

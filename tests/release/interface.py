@@ -37,16 +37,25 @@ _LEGACY_PATHS = (
 )
 
 
-@functools.cache
 def _modules():
-    """Return the syntax tree of every module, by its name below the package."""
+    """Return the file of every module, by its name below the package."""
     return {
-        ".".join(path.relative_to(PACKAGE).with_suffix("").parts).removesuffix(".__init__"): (
-            ast.parse(path.read_text())
-        )
+        ".".join(path.relative_to(PACKAGE).with_suffix("").parts).removesuffix(".__init__"): path
         for path in sorted(PACKAGE.rglob("*.py"))
         if "node_modules" not in path.parts
     }
+
+
+@functools.cache
+def _names_in_source():
+    """Return the variables' and the endpoints' names. All syntax trees would take 230 MiB."""
+    variables, endpoints = set(), set()
+    for path in _modules().values():
+        tree = ast.parse(path.read_text())
+        variables |= _strings(ast.walk(tree), _VARIABLE)
+        values = [node.value for node in tree.body if isinstance(node, ast.Assign | ast.AnnAssign)]
+        endpoints |= _strings(values, _ENDPOINT)
+    return variables, endpoints
 
 
 def _import_all():
@@ -96,15 +105,14 @@ def environment_variables():
     with contextlib.suppress(GarageLiteError):
         kubernetes_api(environment)
     yield from environment
-    for tree in _modules().values():
-        yield from _strings(ast.walk(tree), _VARIABLE)
+    variables, _ = _names_in_source()
+    yield from variables
 
 
 def rpc_endpoints():
     """List the module-level constants that have the form of an endpoint name."""
-    for tree in _modules().values():
-        values = [node.value for node in tree.body if isinstance(node, ast.Assign | ast.AnnAssign)]
-        yield from _strings(values, _ENDPOINT)
+    _, endpoints = _names_in_source()
+    return endpoints
 
 
 def error_classes():
@@ -193,5 +201,4 @@ def names_in_source():
     try:
         return {name: set(names()) for name, names in FROM_SOURCE.items()}
     finally:
-        _modules.cache_clear()
         gc.enable()

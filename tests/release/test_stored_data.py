@@ -103,14 +103,21 @@ def test_cluster_node_is_restored_and_catches_up(three_nodes, source, monkeypatc
     assert late_object(node, manifest).body == b"later"
 
 
+MACHINE_PATH = re.compile(rb"/(?<!data/)(?:tmp|work|root|home)/[ -~]*")
+"""Each data directory has a subdirectory named tmp."""
+
+
 @pytest.mark.tier("slow")
 @pytest.mark.parametrize(
     "archive", sorted(path.relative_to(PINNED).as_posix() for path in PINNED.glob("*/*.tar.xz"))
 )
 def test_archives_hold_no_paths_of_a_real_machine(archive):
-    content = lzma.decompress((PINNED / archive).read_bytes())
-    # Each data directory has a subdirectory named tmp.
-    assert re.findall(rb"/(?<!data/)(?:tmp|work|root|home)/[ -~]*", content) == []
+    content = b""
+    with lzma.open(PINNED / archive) as file:
+        while chunk := file.read(2**20):  # Whole, an archive takes up to 160 MiB.
+            start = min(len(content), 10)  # A match may span two chunks, and looks back.
+            content = content[-20:] + chunk
+            assert MACHINE_PATH.findall(content, start) == []
 
 
 def test_the_comparison_allows_new_fields_only():
