@@ -44,7 +44,15 @@ def debian_items(version: str) -> str:
 
 
 def as_html(version: str) -> str:
-    """Return the section as HTML. Links lose their targets, which are in the source tree."""
+    """Return the section as HTML. Links lose their targets, which are in the source tree.
+
+    The steps for an update are folded, because a new owner looks for the downloads below them.
+    """
     from garage_lite.web.admin.markdown import to_html  # Only signing has the product's packages.
 
-    return to_html(section(version), lambda _: None)
+    gains, heading, steps = section(version).partition("\n### ")
+    html = to_html(gains, lambda _: None)
+    if heading:
+        summary = "<summary><strong>Read this before you update</strong></summary>"
+        html += f"\n<details>{summary}\n{to_html(heading + steps, lambda _: None)}\n</details>"
+    return html

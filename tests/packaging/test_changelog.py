@@ -45,7 +45,8 @@ def test_the_debian_changelog():
 def test_the_releases_page(tmp_path):
     download_page.write(tmp_path, "2.0", "https://example.org/")
     page = (tmp_path / "index.html").read_text()
-    assert "<li>A drive for &lt;Finder&gt;" in page and "<code>apt update</code>" in page
+    gains, steps = page.split("Read this before you update")
+    assert "<li>A drive for &lt;Finder&gt;" in gains and "<code>apt update</code>" in steps
     assert 'href="CHANGELOG.md"' in page and "first version" not in page
 
 
