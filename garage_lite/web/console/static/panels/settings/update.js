@@ -36,7 +36,7 @@ export function Update() {
   };
   return html`<section class="card stack"><div><h2>${t("update.title")}</h2>${result.data?.takesUpdates && html`<p class="hint">${t("update.hint", { end: result.data.form === "folder" ? ".deb.update" : ".update" })}</p>`}</div>
     <${QueryResult} result=${result}>${({ form, version, takesUpdates, advice, ready, failed }) => html`
-      <p>${t("update.version", { version })} <a href="/manual/changelog" target="_blank">${t("update.changelog")}</a></p>
+      <p>${t("update.version", { version })} · <a href="/manual/changelog" target="_blank">${t("update.changelog")}</a></p>
       ${failed && html`<${Notice} kind="warn">${t("update.failed", failed)}<//>`}
       ${!takesUpdates ? html`<p class="soft">${t(`update.by_${advice ?? form}`)}</p>`
         : busy ? html`<p role="status">${busy}</p>`
