@@ -140,7 +140,7 @@ def test_it_has_certificates_and_knows_that_it_is_a_container(images):
 
 
 def test_the_manuals_service_serves_stops_and_keeps_its_data(create, volume):
-    assert SERVICE["image"] == f"{container.NAME}:{NONROOT_TAG}"
+    assert SERVICE["image"] == f"ghcr.io/OWNER/REPO:{VERSION}{NONROOT}"
     box = create(NONROOT, **LOCKED_DOWN)
     assert list(box.settings["Volumes"]) == [MOUNT_POINT]
     assert {f"{S3_PORT}/tcp", f"{CONSOLE_PORT}/tcp"} <= set(box.settings["ExposedPorts"])

@@ -16,7 +16,7 @@ import pytest
 
 import publishing
 import release
-from builders import freezing, inventory, repository
+from builders import changelog, freezing, inventory, repository
 from builders.architectures import ARCHITECTURES
 from garage_lite.updates.manifest import read_header
 from tests.clients.pages import shown
@@ -166,6 +166,7 @@ def test_a_release_lists_and_signs_all_architectures(tmp_path: Path, key: str, m
         for end in ("", ".oci.tar", "-nonroot.oci.tar", ".img.xz"):
             (tmp_path / f"garage-lite-1.0-{arch}{end}").write_bytes(lzma.compress(b"", preset=0))
     monkeypatch.setattr(freezing, "version", lambda: "1.0")
+    monkeypatch.setattr(changelog, "section", lambda version: f"- News of {version}")
     monkeypatch.setattr(publishing, "WORK", tmp_path / "work")
     monkeypatch.setattr(publishing, "build_products", lambda *_: list(tmp_path.glob("garage*")))
     release.make_key(tmp_path / "key")
@@ -182,6 +183,7 @@ def test_a_release_lists_and_signs_all_architectures(tmp_path: Path, key: str, m
     assert urls == [f"https://example.org/a/garage-lite-1.0-arm{x}.img.xz" for x in ("64", "hf")]
     subprocess.run(["sha256sum", "--check", "SHA256SUMS"], cwd=folder, check=True)
     page = (folder / "index.html").read_text()
+    assert "News of 1.0" in page
     assert (folder / "garage-lite.asc").read_text() == (folder / "apt/garage-lite.asc").read_text()
     files = {*os.listdir(folder)} - {"index.html", "apt"}
     assert sorted(re.findall('href="(.*?)"', page)) == sorted(files)
