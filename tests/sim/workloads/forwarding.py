@@ -52,6 +52,7 @@ def slow_uplinks() -> Iterator[Forwarded]:
     """Have every transfer count as slow, whatever the network of the run."""
     with scaled_down(SCALE) as seen, pytest.MonkeyPatch.context() as patching:
         patching.setattr(forwarding, "SLOW_DELAY_SECONDS", -math.inf)
+        patching.setattr(forwarding, "NEAR_SLOW_DELAY_SECONDS", -math.inf)
         patching.setattr(forwarding, "FAST_RATE", math.inf)
         yield seen
 
