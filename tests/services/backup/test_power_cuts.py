@@ -97,13 +97,13 @@ def check_every_cut(prepared, location, before, after):
         assert names == {ROOT, ROOT_COPY, "packs", "indexes", *[KEY_FILE] * location.encrypt}, kind
 
     # Many cuts differ only on the node or in an unfinished file. By default, one of them is taken.
-    cuts = {}
-    for number, cut in enumerate(distinct_crashes(prepared.files, 1)):
-        files = cut[0].contents("/usb").items()
+    taken = set()
+    for host, is_last, kind in distinct_crashes(prepared.files, 1):
+        files = host.contents("/usb").items()
         state = frozenset((path, path.endswith(".new") or data) for path, data in files)
-        cuts.setdefault(number if IS_DEEP else (state, cut[1]), cut)
-    for cut in cuts.values():
-        run(check(*cut))
+        if IS_DEEP or (state, is_last) not in taken:
+            taken.add((state, is_last))
+            run(check(host, is_last, kind))
     assert before in restored.values() and after in restored.values()
 
 
