@@ -2,6 +2,10 @@
 
 import asyncio
 
+import pytest
+
+from garage_lite.core.errors import DiskFull
+from tests.sim.harness.bans import GOSSIP_SECONDS
 from tests.sim.harness.loop import fast_forward
 from tests.sim.harness.simulation import Workload, simulate
 from tests.sim.workloads.buttons import Boxes
@@ -62,17 +66,47 @@ def test_the_only_box_finishes_joining_when_a_retired_box_invites_it():
     play(story, 2)
 
 
+async def split_and_retire(boxes):
+    """Make the first two boxes ban each other. The third retires from the second one's group."""
+    a, b, c = boxes.all
+    boxes.cut_off(a)
+    await asyncio.sleep(20)
+    assert await boxes.these_boxes_are_gone(a) and await boxes.these_boxes_are_gone(b)
+    assert await boxes.retire(b, c)
+    await boxes.cluster.until(lambda: c.running.membership.state.value == "retired")
+    boxes.heal()
+
+
+@pytest.mark.parametrize("is_stored", [True, False])
+def test_a_joining_box_takes_no_ban_of_its_new_group_unless_it_stays(is_stored, monkeypatch):
+    """Its former group gossips while it stores the request to join."""
+
+    async def story(boxes):
+        a, _, c = boxes.all
+        await split_and_retire(boxes)
+        store_request = c.running.membership._store_request
+
+        async def store_slowly(request):
+            await asyncio.sleep(2 * GOSSIP_SECONDS)
+            if not is_stored:
+                raise DiskFull("the disk is full")
+            await store_request(request)
+
+        monkeypatch.setattr(c.running.membership, "_store_request", store_slowly)
+        assert await boxes.join_by_invitation(c, a) == is_stored
+        await asyncio.sleep(40)
+        assert boxes.bans.of(c.id).bans(a.id) != is_stored
+        assert boxes.layout_text(c) == ("3: [0, 2]" if is_stored else "3: [1]")
+
+    play(story, 3)
+
+
 def test_a_joining_box_does_not_follow_its_former_group_again():
     """It has no rows after its restart, and the former group has the higher layout version."""
 
     async def story(boxes):
-        a, b, c = boxes.all
-        boxes.cut_off(a)
-        await asyncio.sleep(20)
-        assert await boxes.these_boxes_are_gone(a) and await boxes.these_boxes_are_gone(b)
-        assert await boxes.retire(b, c)
-        await boxes.cluster.until(lambda: c.running.membership.state.value == "retired")
-        boxes.heal()
+        a, _, c = boxes.all
+        await split_and_retire(boxes)
         assert await boxes.join_by_invitation(c, a)
         boxes.cut_off(a)
         await asyncio.sleep(15)

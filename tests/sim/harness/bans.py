@@ -21,6 +21,7 @@ class MemberList:
     def __init__(self, bans, box):
         self.members = Members()
         self.admission = self
+        self.ignored = set()
         self._bans = bans
         self._box = box
 
@@ -38,6 +39,10 @@ class MemberList:
 
     async def forget_bans(self, nodes):
         self.members = self.members.without(self.members.banned().intersection(nodes))
+
+    async def ignore_bans(self, nodes):
+        self.ignored = set(nodes)
+        await self.forget_bans(nodes)
 
     def banned_callers(self):
         banned = [box for box in self._bans.reachable_from(self._box) if self.bans(box.id)]
@@ -73,6 +78,7 @@ class Bans:
     def attach(self, box):
         """Connect a node that has just started to its machine's list."""
         box.running.layout.banned_by = set()
+        self.of(box.id).ignored = set()
         box.running.membership._mesh = self.of(box.id)
 
     def drop_refused_links(self):
@@ -99,7 +105,7 @@ class Bans:
         elif peer.id in box.peers.links:
             if peer.id in layout.banned_by:
                 layout.banned_by.clear()
-            news = theirs.members
+            news = theirs.members.without(theirs.members.banned() & mine.ignored)
             if peer.id not in layout.compared_peers:  # Another group can't ban a node with a role.
                 news = news.without(news.banned().intersection(layout.lookup.nodes))
             mine.members = mine.members.merge(news)

@@ -109,6 +109,8 @@ class Admission:
         self._open: list[OpenInvitation] = []
         self._banned_at_ms: dict[NodeId, int] = {}
         """When each banned node last tried to connect. It is bounded like the members."""
+        self._ignored_bans: frozenset[NodeId] = frozenset()
+        """The nodes whose bans are not taken from peers. See `ignore_bans`."""
         self._editing = asyncio.Lock()
         self._listeners: list[Callable[[], None]] = []
 
@@ -212,10 +214,19 @@ class Admission:
         async with self._editing:
             await self._change(self.members.without(self.members.banned().intersection(nodes)))
 
+    async def ignore_bans(self, nodes: Collection[NodeId]) -> None:
+        """Forget the bans of these nodes, and take none from a peer until the next call or restart.
+
+        A node that restarts to join their group is still connected to its former group, whose
+        gossip would bring the bans back.
+        """
+        self._ignored_bans = frozenset(nodes)
+        await self.forget_bans(nodes)
+
     async def merge(self, other: Members) -> bool:
         """Merge the member list of an admitted peer, and return whether anything changed."""
         async with self._editing:
-            merged = self.members.merge(other)
+            merged = self.members.merge(other.without(other.banned() & self._ignored_bans))
             news = merged is not self.members
             await self._change(merged)
             return news

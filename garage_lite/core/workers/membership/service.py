@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from garage_lite.core.cluster.layout.feature_gate import FeatureGate
@@ -211,18 +211,25 @@ class NodeMembership:
                 await self._restart_into(history, role)
 
     async def _restart_into(self, history: LayoutHistory, role: NodeRole | None) -> None:
-        if self._mesh is not None:
-            await self._mesh.admission.forget_bans(history.nodes())
         name = snapshot_name(self._workers.store.clock.now_us())
         recovers = counts_on(history, self._node, self._layout.history)
-        await self._store_request(
-            JoinRequest(JoinStep.SET_ROWS_ASIDE, name, history, role, recovers)
-        )
+        try:
+            await self._ignore_bans(history.nodes())
+            await self._store_request(
+                JoinRequest(JoinStep.SET_ROWS_ASIDE, name, history, role, recovers)
+            )
+        except BaseException:
+            await self._ignore_bans(())  # The node stays in its group, and obeys its bans.
+            raise
         log.warning(
             "This node restarts to join its cluster again. Its rows are set aside in %s.",
             self.set_aside.path(name),
         )
         self.restart_wanted.set()
+
+    async def _ignore_bans(self, nodes: Collection[NodeId]) -> None:
+        if self._mesh is not None:
+            await self._mesh.admission.ignore_bans(nodes)
 
     async def _store_request(self, request: JoinRequest | None) -> None:
         if request != self._request:

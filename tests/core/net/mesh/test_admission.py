@@ -64,6 +64,22 @@ async def admission(
     return made
 
 
+async def test_ignored_bans_do_not_return_by_gossip_before_a_restart() -> None:
+    kept = Kept()
+    joining, former_peer = await admission(kept), await admission(Kept())
+    await former_peer.remove(JOINER.node)
+    await joining.merge(former_peer.members)
+    await joining.ignore_bans([JOINER.node])
+    await former_peer.remove(OTHER.node)
+    await joining.merge(former_peer.members)
+    assert joining.members.banned() == {OTHER.node}
+
+    restarted = await admission(kept)
+    assert restarted.members.banned() == {OTHER.node}
+    await restarted.merge(former_peer.members)
+    assert restarted.members.banned() == {JOINER.node, OTHER.node}
+
+
 async def test_removals_survive_a_restart() -> None:
     kept = Kept()
     first = await admission(kept)
