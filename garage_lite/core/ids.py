@@ -18,6 +18,8 @@ DataId = NewType("DataId", bytes)
 part."""
 
 NODE_ID_BYTES: Final = 32
+SHORT_ID_DIGITS: Final = 16
+"""The hexadecimal digits of an id that commands show in their tables."""
 BUCKET_ID_BYTES: Final = 32
 BLOCK_HASH_BYTES: Final = 32
 VERSION_ID_BYTES: Final = 16

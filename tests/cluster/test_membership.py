@@ -10,6 +10,7 @@ from tests.cluster.clients import boto_client
 from tests.cluster.machines import Machine
 from tests.cluster.processes import ClusterNode, ProcessCluster
 from tests.cluster.splits import CONTENT, files, remove_the_others, state, troubles
+from tests.support.process import free_ports
 
 
 @contextlib.contextmanager
@@ -94,6 +95,8 @@ def test_a_banned_node_serves_nothing_until_its_owner_goes_on_alone(cluster, tmp
         c.asked("InviteClusterNode", {})
     with pytest.raises(AssertionError, match="does not have this choice"):
         a.cli("node", "go-on-alone", "--yes")
+    with pytest.raises(AssertionError, match="can't join again now"):
+        a.cli("node", "join-again")
 
     with started(tmp_path / "other", 1, secret="6f") as other:
         invitation = other.nodes[0].asked("InviteClusterNode", {})["joinString"]
@@ -171,3 +174,33 @@ def test_a_node_that_has_lost_its_role_still_imports_what_it_had_set_aside(clust
     a.cli("import", "--set-aside", rows["name"], timeout=120)
     a.stop()
     assert files(cluster, b) == {"before": CONTENT, "a": b"a" * 9000}
+
+
+def test_a_node_that_the_status_does_not_list_is_banned_and_admitted_by_its_short_id(tmp_path):
+    """The status forgets a node that has been down for long as soon as it has lost its role."""
+    former, without_role = "cd" * 32, "ef" * 32
+    with started(tmp_path, 1, secret="5e") as cluster:
+        (node,) = cluster.nodes
+        (unused_port,) = free_ports(1)
+
+        def is_banned(other):
+            (result,) = node.asked("ConnectClusterNodes", [f"{other}@127.0.0.1:{unused_port}"])
+            return "was removed" in result["error"]
+
+        node.apply_layout(2, {"id": former, "zone": "z", "capacity": None, "tags": []})
+        node.cli("layout", "remove", former[:16])
+        node.cli("layout", "apply", "--version", "3")
+        node.cli("layout", "skip-dead-nodes", "--version", "3")
+        cluster.until(lambda: former[:16] not in node.cli("status"))
+        assert not is_banned(former)
+        node.cli("node", "remove", "--yes", former[:16].upper())
+        assert is_banned(former)
+
+        with pytest.raises(AssertionError, match="former member"):
+            node.cli("node", "remove", "--yes", without_role[:16])
+        node.cli("node", "remove", "--yes", without_role)
+        with pytest.raises(AssertionError, match="former member"):
+            node.cli("node", "admit", without_role[:15])
+        assert is_banned(without_role)
+        node.cli("node", "admit", without_role[:16])
+        assert not is_banned(without_role)

@@ -66,7 +66,7 @@ COMMANDS: Final = (
     command(
         "node admit",
         "Admit a node to the cluster, even one that was removed",
-        Positional("ID", "Full node id (64 hex digits)"),
+        Positional("ID", "Full node id (64 hex digits), or the first 16 of a former member"),
         run="remote.nodes:admit",
     ),
     command(

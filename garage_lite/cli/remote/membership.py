@@ -82,10 +82,13 @@ def _preview_lines(found: PreviewGoingOnAloneResponse) -> list[str]:
 
 
 async def join_again(context: Context, api: Api) -> None:
-    context.require_yes(
-        "This node will take the files, keys and settings of the cluster. What only this node has"
-        " is set aside, and can be imported afterwards. Add --yes to confirm."
-    )
+    if "join_again" in (await api.call(ops.GetNodeMembership()))["choices"]:
+        context.require_yes(
+            "This node will take the files, keys and settings of the cluster. What only this node"
+            " has is set aside, and can be imported afterwards. Add --yes to confirm."
+        )
+    else:
+        context.require_yes("This node can't join again now. See `garage-lite node membership`.")
     invitation = "\n".join(context.values["invitation"] or ())
     await api.call(ops.JoinClusterAgain({"invitation": invitation}))
     print("This node is joining its cluster again. See `garage-lite node membership`.")

@@ -11,7 +11,7 @@ from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed, typed_size
 from garage_lite.cli.shell.tables import Row, format_time, print_table, short_id
-from garage_lite.core.ids import NODE_ID_BYTES
+from garage_lite.core.ids import NODE_ID_BYTES, SHORT_ID_DIGITS
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import ops
@@ -126,7 +126,11 @@ async def remove(context: Context, api: Api) -> None:
     node = context.values["id"]
     if len(node) != 2 * NODE_ID_BYTES:
         status = await api.call(ops.GetClusterStatus({}))
-        node = match_node([each["id"] for each in status["nodes"]], node)
+        listed = [each["id"] for each in status["nodes"]]
+        # The server also knows the short ids of the former members that the status leaves out.
+        is_unlisted = len(node) == SHORT_ID_DIGITS and node.lower() not in map(short_id, listed)
+        if not is_unlisted:
+            node = match_node(listed, node)
     await api.call(ops.RemoveClusterNode({"id": node}))
     print(
         f"Success. To admit it again: garage-lite node admit {node}\n"

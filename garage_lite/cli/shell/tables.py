@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 
+from garage_lite.core.ids import SHORT_ID_DIGITS
 from garage_lite.core.text.normalize import printable
 from garage_lite.system import offset_ms
 from garage_lite.units import format_size
@@ -42,7 +43,7 @@ def print_table(rows: Sequence[Row]) -> None:
 
 def short_id(identifier: str) -> str:
     """Abbreviate an id for display in a table."""
-    return identifier[:16]
+    return identifier[:SHORT_ID_DIGITS]
 
 
 def first_of(values: Sequence[str]) -> str:

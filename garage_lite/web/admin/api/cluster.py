@@ -264,7 +264,7 @@ class ClusterNodeId(TypedDict):
     """Garage Lite: identifies a node."""
 
     id: str
-    """Node ID"""
+    """Node ID. For a present or former member, its first 16 digits are enough."""
 
 
 class GetClusterStatisticsResponse(TypedDict):

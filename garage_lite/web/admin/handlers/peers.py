@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.ids import SHORT_ID_DIGITS, NodeId
 from garage_lite.core.model.settings import CLUSTER
 from garage_lite.core.net.mesh.admission import OpenInvitation
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -37,7 +38,9 @@ if TYPE_CHECKING:
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""
 INVITATION_SECONDS: Final = 24 * 3600
-_NOT_AN_ID: Final = "a node id must be 64 hexadecimal digits"
+_NOT_AN_ID: Final = (
+    "a node id must be 64 hexadecimal digits, or the first 16 of a present or former member"
+)
 
 
 @changes(ops.ConnectClusterNodes, body=Body.LIST, password=False, refresh=False)
@@ -114,12 +117,25 @@ def _invitation_json(invitation: OpenInvitation) -> ClusterInvitation:
 @changes(ops.AdmitClusterNode, password=False, refresh=False, audit_id="node")
 async def admit_node(context: AdminContext, request: ClusterNodeId) -> None:
     """Admit a node by its public key, even if it was removed earlier."""
-    node = node_id(request["id"], _NOT_AN_ID)
+    node = _named_node(context, request["id"])
     await context.require_mesh().admission.admit(node)
 
 
 @changes(ops.RemoveClusterNode, password=False, refresh=False, audit_id="node")
 async def remove_node(context: AdminContext, request: ClusterNodeId) -> None:
     """Ban a node's key from the cluster until it is admitted again."""
-    node = node_id(request["id"], _NOT_AN_ID)
+    node = _named_node(context, request["id"])
     await context.require_mesh().admission.remove(node)
+
+
+def _named_node(context: AdminContext, text: str) -> NodeId:
+    """Return the node with this id, or the present or former member with this short id.
+
+    No command lists the full id of an unreachable node once it has lost its role.
+    """
+    history = context.layout.history
+    members = set(context.require_mesh().admission.members.entries)
+    for version in (*history.retired, *history.active):
+        members.update(version.roles)
+    found = [node for node in members if node.hex()[:SHORT_ID_DIGITS] == text.lower()]
+    return found[0] if len(found) == 1 else node_id(text, _NOT_AN_ID)
