@@ -204,3 +204,49 @@ def test_a_node_that_the_status_does_not_list_is_banned_and_admitted_by_its_shor
         assert is_banned(without_role)
         node.cli("node", "admit", without_role[:16])
         assert not is_banned(without_role)
+
+
+@pytest.fixture
+def two_groups(tmp_path):
+    """Four nodes, of which each pair has removed and banned the other. All of them run."""
+    with started(tmp_path, 4, secret="5e") as cluster:
+        boto_client(cluster.nodes[0], cluster.key).create_bucket(Bucket="photos")
+        cluster.settle()
+        first, second = cluster.nodes[:2], cluster.nodes[2:]
+        ids = {node: node.id() for node in cluster.nodes}
+        for key, group, others in (("first", first, second), ("second", second, first)):
+            for node in others:
+                node.stop()
+            for node in group:
+                if node.process is None:
+                    node.start()
+            cluster.until(lambda group=group: all(node.connections() == 1 for node in group))
+            group[0].apply_layout(2, without=others)
+            group[0].asked("ClusterLayoutSkipDeadNodes", {"version": 2, "allowMissingData": True})
+            cluster.until(lambda group=group: all(map(is_layout_stable, group)))
+            for node in others:
+                group[0].asked("RemoveClusterNode", {"id": ids[node]})
+            put_letters(cluster, group[0], key)
+        for node in first:
+            node.start()
+        cluster.until(lambda: [node.connections() for node in cluster.nodes] == [1] * 4)
+        yield cluster
+
+
+def test_groups_that_banned_each_other_become_one_after_one_has_retired_all_but_one_node(
+    two_groups,
+):
+    cluster = two_groups
+    a, _, c, d = cluster.nodes
+    assert state(c) == "member"
+    c.apply_layout(3, without=[d])
+    cluster.until(lambda: (state(c), state(d)) == ("alone", "retired"), 120)
+    for count, node in ((3, d), (4, c)):
+        invitation = a.asked("InviteClusterNode", {})["joinString"]
+        node.asked("JoinClusterAgain", {"invitation": invitation})
+        cluster.until(lambda count=count: len(a.asked("GetClusterLayout")["roles"]) == count, 120)
+    cluster.until_connected()
+    cluster.settle()
+    for rows in c.asked("GetNodeMembership")["setAside"]:
+        c.cli("import", "--set-aside", rows["name"], timeout=120)
+    assert files(cluster, a) == {key: key.encode() * 9000 for key in ("first", "second")}
