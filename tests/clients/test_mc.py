@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import secrets
 import subprocess
 from urllib.parse import quote
 
@@ -31,7 +32,8 @@ def test_mc_fills_a_public_bucket(tmp_path, tree):
     compose = yaml.safe_load(shown("../container", "yaml"))
     variables = compose["services"]["garage-lite"]["environment"]
     node = VolumeProcess(tmp_path)
-    node.root_key = Key(variables["MINIO_ROOT_USER"], variables["MINIO_ROOT_PASSWORD"])
+    # The compose file takes the secret from `.env`, which the manual fills with 20 random bytes.
+    node.root_key = Key(variables["MINIO_ROOT_USER"], secrets.token_hex(20))
     (tmp_path / "cat.jpeg").write_bytes(b"a cat")
     holiday = tree.rename(tmp_path / "holiday")
     expected = {f"holiday/{name}": content for name, content in files_of(holiday).items()}
