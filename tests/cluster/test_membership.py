@@ -205,6 +205,12 @@ def test_a_node_that_the_status_does_not_list_is_banned_and_admitted_by_its_shor
         node.cli("node", "admit", without_role[:16])
         assert not is_banned(without_role)
 
+        same_start = without_role[:16] + "01" * 24
+        node.cli("node", "admit", same_start)
+        with pytest.raises(AssertionError, match="64 hexadecimal digits"):
+            node.cli("node", "remove", "--yes", without_role[:16])
+        assert not is_banned(without_role) and not is_banned(same_start)
+
 
 @pytest.fixture
 def two_groups(tmp_path):
@@ -249,4 +255,22 @@ def test_groups_that_banned_each_other_become_one_after_one_has_retired_all_but_
     cluster.settle()
     for rows in c.asked("GetNodeMembership")["setAside"]:
         c.cli("import", "--set-aside", rows["name"], timeout=120)
+    assert files(cluster, a) == {key: key.encode() * 9000 for key in ("first", "second")}
+
+
+def test_groups_that_banned_each_other_become_one_after_each_has_admitted_a_node(two_groups):
+    cluster = two_groups
+    a, _, c, d = cluster.nodes
+    for count, node in ((3, c), (4, d)):
+        a.cli("node", "admit", node.id()[:16])
+        node.cli("node", "admit", a.id()[:16])
+        a.asked("ConnectClusterNodes", [f"{node.id()}@{node.settings['public']}"])
+        cluster.until(lambda node=node: "join_again" in node.asked("GetNodeMembership")["choices"])
+        node.cli("node", "join-again", "--yes", a.asked("InviteClusterNode", {})["joinString"])
+        cluster.until(lambda count=count: len(a.asked("GetClusterLayout")["roles"]) == count, 120)
+    cluster.until_connected()
+    cluster.settle()
+    for node in (c, d):
+        for rows in node.asked("GetNodeMembership")["setAside"]:
+            node.cli("import", "--set-aside", rows["name"], timeout=120)
     assert files(cluster, a) == {key: key.encode() * 9000 for key in ("first", "second")}
