@@ -202,6 +202,17 @@ def unmap_pages(address: int, length: int) -> None:
         _call_c("madvise", *span, ("int", _MADV_DONTNEED))
 
 
+def unmap_file_pages(content: Buffer) -> None:
+    """Take a file that is mapped read-only out of the resident memory, if that is allowed.
+
+    The content stays readable, from the page cache. Any other buffer is left alone.
+    """
+    advise = getattr(memoryview(content).obj, "madvise", None)
+    if advise is not None:
+        with contextlib.suppress(OSError):
+            advise(_MADV_DONTNEED)
+
+
 def trim_heap() -> None:
     """Call glibc's malloc_trim. musl lacks it, and returns free memory by itself."""
     with contextlib.suppress(OSError):

@@ -47,6 +47,8 @@ PAGE_BYTES: Final = 4096
 HEADER_BYTES: Final = 32
 ROWS: Final = 0
 DROP: Final = 1
+_RELEASE_BYTES: Final = 512 * 1024
+"""How far a reader advances before it releases what it has read."""
 
 _AFTER_CRC: Final = struct.Struct("<IQIIQ")
 _HEADER: Final = struct.Struct("<IIQIIQ")
@@ -112,14 +114,25 @@ class WalReader:
     """
 
     def __init__(
-        self, data: Buffer, generation: int, holes: Sequence[int] = (), flushed_sequence: int = 0
+        self,
+        data: Buffer,
+        generation: int,
+        holes: Sequence[int] = (),
+        flushed_sequence: int = 0,
+        release: Callable[[Buffer], None] | None = None,
     ) -> None:
         """`holes` lists the pages that could not be read, which `data` fills with zeros. Missing
-        records with a sequence up to `flushed_sequence` do not count as damage."""
+        records with a sequence up to `flushed_sequence` do not count as damage.
+
+        `release` is called with the data at intervals. Without it, a mapped file would add its
+        whole size to the resident memory.
+        """
         self._view = memoryview(data)
         self._generation = generation
         self._holes = holes
         self._flushed_sequence = flushed_sequence
+        self._release = release
+        self._released_at = 0
         self.end = 0
         """The offset just past the last valid record."""
         self.damage = ""
@@ -142,6 +155,11 @@ class WalReader:
         if not self.damage and self._ends_in_a_hole():
             self.damage = f"the data after byte {self.end} can't be read"
 
+    def _advance_to(self, offset: int) -> None:
+        if self._release is not None and offset >= self._released_at + _RELEASE_BYTES:
+            self._release(self._view)
+            self._released_at = offset
+
     def _ends_in_a_hole(self) -> bool:
         """Return whether an unreadable page may hide a further record."""
         for offset in {self.end, self.end + -self.end % PAGE_BYTES}:
@@ -158,6 +176,7 @@ class WalReader:
         """Yield consecutive records, from the start of a batch until no valid record follows."""
         batch = offset // PAGE_BYTES
         while True:
+            self._advance_to(offset)
             record = read_record(self._view, offset, self._generation)
             if record is None:
                 offset += -offset % PAGE_BYTES
@@ -176,6 +195,7 @@ class WalReader:
         view = self._view
         for page in range(bad // PAGE_BYTES + 1, len(view) // PAGE_BYTES):
             offset = page * PAGE_BYTES
+            self._advance_to(offset)
             _, _, generation, batch = _PREFIX.unpack_from(view, offset)
             if (
                 generation == self._generation

@@ -48,6 +48,7 @@ from garage_lite.core.lsm.manifest import (
 )
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Memtable
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
+from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import Files, OpenMode
 
 _log: Final = logging.getLogger(__name__)
@@ -318,7 +319,7 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
     for place, use in enumerate(uses):
         path = numbered_path(directory, LOG_PREFIX, use)
         content, holes = read_skipping_bad_pages(files, path)
-        reader = WalReader(content, use, holes, found.manifest.sequence)
+        reader = WalReader(content, use, holes, found.manifest.sequence, unmap_file_pages)
         last = 0
         for record in reader:
             last = record.sequence

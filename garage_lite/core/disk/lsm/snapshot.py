@@ -34,6 +34,7 @@ from garage_lite.core.errors import DataDirError, StorageFailed
 from garage_lite.core.limits import MIB
 from garage_lite.core.lsm.manifest import LsmManifest, SSTableEntry
 from garage_lite.core.lsm.wal import WalReader
+from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import Files, OpenMode
 
 DATED_NAMES: Final = "????-??-??T*Z"
@@ -111,7 +112,8 @@ def _add_log(files: Files, source: str, target: str, log: Sequence[WalPart], nee
         path, copy = [numbered_path(each, LOG_PREFIX, part.use) for each in (source, target)]
         if files.exists(path):
             copy_file(files, path, copy, part.length)
-            for record in WalReader(read_skipping_bad_pages(files, copy)[0], part.use):
+            content, _ = read_skipping_bad_pages(files, copy)
+            for record in WalReader(content, part.use, release=unmap_file_pages):
                 following += record.sequence == following
     if following < needed.stop:
         raise DamagedLog(f"{source}: record {following} of the log was damaged")
