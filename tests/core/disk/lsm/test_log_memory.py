@@ -33,6 +33,12 @@ async def with_long_log(directory):
     return store
 
 
+def append_zeros_to_log(directory, count):
+    (log,) = Path(directory).glob("log-*")
+    with log.open("ab") as file:
+        file.write(bytes(count))
+
+
 def mapped_kib(directory):
     total, is_counted = 0, False
     with open("/proc/self/smaps") as lines:
@@ -79,9 +85,7 @@ async def test_the_unwritten_rest_of_a_log_does_not_stay_resident(tmp_path, samp
     await store.commit([(KEY, LAST_VALUE)])
     path = await store.snapshot("copy", for_backup=True)
     await store.close()
-    (log,) = Path(path).glob("log-*")
-    with log.open("ab") as file:
-        file.write(bytes(12_000_000))
+    append_zeros_to_log(path, 12_000_000)
 
     samples.clear()
     copy = await opened(path)
