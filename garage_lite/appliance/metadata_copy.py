@@ -53,6 +53,7 @@ from garage_lite.core.limits import LOG_FILE_BYTES, MIB
 from garage_lite.core.lsm.wal import PAGE_BYTES, WalReader
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME
+from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import File, OpenMode
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.coded import coded
@@ -362,7 +363,7 @@ class MetadataCopy:
         for use in numbers_in(names, LOG_PREFIX):
             path = numbered_path(store, LOG_PREFIX, use)
             content, holes = read_skipping_bad_pages(files, path)[0], self._holes.get(path, [])
-            reader = WalReader(content, use, holes, flushed)
+            reader = WalReader(content, use, holes, flushed, unmap_file_pages)
             for record in reader:
                 doubt, newest = "", max(newest, record.sequence)
             if holes and (reader.damage or len(content) < PAGE_BYTES):

@@ -52,6 +52,7 @@ from garage_lite.core.lsm.manifest import (
 from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Batch, Memtable
 from garage_lite.core.lsm.merge import live_rows, without_ranges
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
+from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import Buffer, Files
 
 REDUNDANCY_CHECK: Final = "redundancy"
@@ -385,7 +386,7 @@ def _replay_one(
         content, holes = read_skipping_bad_pages(found.files, path)
     except OSError as error:
         return [f"it can't be opened ({error})"]
-    reader = WalReader(content, use, holes, found.manifest.sequence)
+    reader = WalReader(content, use, holes, found.manifest.sequence, unmap_file_pages)
     for record in reader:
         if record.sequence <= found.manifest.sequence:
             continue

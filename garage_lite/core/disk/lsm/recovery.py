@@ -194,7 +194,7 @@ def _is_current(files: Files, directory: str, names: Sequence[str], manifest: Ls
         return False
     for use in numbers_in(names, LOG_PREFIX):
         content, _ = read_skipping_bad_pages(files, numbered_path(directory, LOG_PREFIX, use))
-        for record in WalReader(content, use):
+        for record in WalReader(content, use, release=unmap_file_pages):
             if record.sequence > manifest.sequence:
                 return record.sequence == manifest.sequence + 1
     # Without newer records, a finished SSTable that is not listed may be a later flush. If it has
