@@ -6,8 +6,10 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.disk.lsm.doctor import Thoroughness, examine
 from garage_lite.core.disk.lsm.options import MetadataOptions
 from garage_lite.core.disk.lsm.store import MetadataStore
+from garage_lite.core.findings import Findings
 from garage_lite.core.lsm import wal
 from garage_lite.system import SystemEntropy
 from tests.core.store.world import TestClock
@@ -77,6 +79,18 @@ async def test_a_snapshot_is_verified_and_opened_with_little_of_its_log_resident
     copy = await opened(path)
     assert copy.get(KEY) == LAST_VALUE
     await copy.close()
+    assert 0 < max(samples) <= RESIDENT_KIB_MAX
+
+
+async def test_a_backup_examines_its_snapshot_with_little_of_the_log_resident(tmp_path, samples):
+    store = await with_long_log(tmp_path / "meta")
+    path = await store.snapshot("copy", for_backup=True)
+    await store.close()
+
+    samples.clear()
+    rows = examine(LocalFiles(), path, {}, bytes(16), Findings(), check=Thoroughness.FOOTERS)
+    assert rows.get(KEY) == LAST_VALUE
+    rows.close()
     assert 0 < max(samples) <= RESIDENT_KIB_MAX
 
 
