@@ -51,6 +51,7 @@ from typing import Any
 from urllib.parse import quote
 
 from garage_lite.core.cluster.sync.recovery import UNCONFIRMED_SECONDS
+from garage_lite.core.model.key_folders import common_folder
 from tests.bench.household import (
     BLOCK_BYTES,
     BUCKET,
@@ -522,7 +523,7 @@ def measure_preview(bench: Bench) -> None:
                 assert client.call("DELETE", BUCKET, key).status == 204
         disk = str(node.directory / "backup")
         run_backup(bench, probe, "a backup", f"StartBackup?destination={quote(disk, safe='')}", {})
-        folder = "".join(os.path.commonprefix(lost).rpartition("/")[:2])
+        folder = common_folder(*lost)
         backup = {"destination": disk, "bucket": node.bucket_id, "history": True}
         sources = {
             "versions": {"originals": True, "keepNew": True},

@@ -1,14 +1,12 @@
 """Tests which rows remain when the response of one replica is shorter than that of another."""
 
-from os.path import commonprefix
-
 import pytest
 
 from garage_lite.core.table.read_merge import ReadResponse, SkippedRange, merge_responses
 from tests.core.table.sample_versions import put, version
 
 A1, A2, B = (put(version(1), name)[0] for name in (b"a/1", b"a/2", b"b"))
-REST_OF_A = SkippedRange(A1.key, len(commonprefix([A1.key, A2.key])))
+REST_OF_A = SkippedRange(A1.key, A1.key.rindex(b"a/") + len(b"a/"))
 
 WHOLE = ReadResponse(dict([A1, A2, B]), covered_to=None)
 LACKS_ROWS = ReadResponse(dict([A1]), covered_to=None)

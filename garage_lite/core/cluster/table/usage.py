@@ -38,8 +38,8 @@ class UsageReports:
         calls = [asyncio.ensure_future(self._ask(node, bucket)) for node in replicas]
         reports: list[Usage] = []
         try:
-            for call in asyncio.as_completed(calls):
-                if (report := await call) is not None:
+            for answer in asyncio.as_completed(calls):
+                if (report := await answer) is not None:
                     reports.append(report)
                 if 2 * len(reports) > len(replicas):
                     break

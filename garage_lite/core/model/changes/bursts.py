@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from posixpath import commonprefix
 from typing import Final, NamedTuple
 from zlib import crc32
 
 from garage_lite.core.model.authors import Period
+from garage_lite.core.model.key_folders import common_folder
 
 PAUSE_MS: Final = 300_000
 """A longer pause ends a burst."""
@@ -22,11 +22,6 @@ Subject = tuple[str, str]
 def fingerprint(etag: bytes) -> int:
     """Return the short form in which a burst records the content of a file."""
     return crc32(etag)
-
-
-def common_folder(*paths: str) -> str:
-    folder, slash, _ = commonprefix(paths).rpartition("/")
-    return folder + slash
 
 
 class Burst(NamedTuple):

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import pairwise
-from posixpath import commonprefix
 from typing import Final
 
 from garage_lite.core.errors import AccessDenied, NotAllowedHere
@@ -18,6 +17,7 @@ from garage_lite.core.model.access.statements import Statement
 from garage_lite.core.model.access.wildcard import literal_start
 from garage_lite.core.model.accounts import Account
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.model.key_folders import common_folder
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Kind, Principal
@@ -148,8 +148,8 @@ def _gains_readers(
     `old` is None if it is unknown. Only those who read the whole bucket then count as its readers.
     """
     # The principals below have no address, so a Deny with a condition might not show in them.
-    common_folder = "" if old is None else _common_folder(old, new)
-    if protects_a_part(store.catalog, bucket, common_folder, old):
+    folder = "" if old is None else common_folder(old.decode(), new.decode())
+    if protects_a_part(store.catalog, bucket, folder, old):
         return True
 
     old_key = old or _UNSHARED_KEY
@@ -158,12 +158,6 @@ def _gains_readers(
         if _may_read(rights, new, version) and not _may_read(rights, old_key, version):
             return True
     return False
-
-
-def _common_folder(old: bytes, new: bytes) -> str:
-    """Return the innermost folder that contains both keys."""
-    folder, slash, _ = commonprefix([old.decode(), new.decode()]).rpartition("/")
-    return folder + slash
 
 
 def _may_read(rights: Rights, key: bytes, version: ObjectVersion) -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 from itertools import pairwise
-from posixpath import commonprefix
 from typing import Final
 
 from garage_lite.core.model.confirmation import Confirmation
+from garage_lite.core.model.key_folders import common_folder
 from garage_lite.core.records import stored
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.engine.report import Report, report_text
@@ -116,7 +116,7 @@ class Cause:
             key = next((each for each in trees if key.startswith(_folder(each))), _folder(key))
         places[key] += 1
         if len(places) > PLACES_MAX:
-            shared = (_folder(commonprefix(pair)) for pair in pairwise(sorted(places)))
+            shared = (common_folder(*pair) for pair in pairwise(sorted(places)))
             top = max(shared, key=lambda folder: folder.count("/"))
             places[f"{top}..."] = sum(places.pop(one) for one in [*places] if one.startswith(top))
         self.places = dict(places.most_common())
