@@ -36,7 +36,7 @@ def path_with(program):
 
 
 @in_places("bucket", "device", "nested", "https")
-@pytest.mark.parametrize("version", ["1.60", "1.75"])
+@pytest.mark.parametrize("version", ["1.60", "1.76"])
 def test_rclone(shell, place, tree, tmp_path, version):
     require_programs("rclone")
     (config := tmp_path / "home/.config/rclone").mkdir(parents=True)
