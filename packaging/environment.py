@@ -31,6 +31,9 @@ NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 HELM = ROOT / "build" / "helm" / "bin" / "helm"
 GECKODRIVER = ROOT / "build" / "geckodriver" / "bin" / "geckodriver"
 RCLONE = ROOT / "build" / "rclone" / "bin" / "rclone"
+NODE = ROOT / "build" / "node" / "bin" / "node"
+NODE_MAJOR = 26
+"""The oldest Node.js that the checks and the tests accept. The product does not use Node.js."""
 S3FS = ROOT / "build" / "s3fs" / "bin" / "s3fs"
 CONDA_PACKAGES = {
     MINIO_CLIENT: "minio-client",
@@ -38,6 +41,7 @@ CONDA_PACKAGES = {
     HELM: "kubernetes-helm",
     GECKODRIVER: "geckodriver",
     RCLONE: "rclone>=1.73",
+    NODE: f"nodejs={NODE_MAJOR}",
     S3FS: "s3fs-fuse>=1.97",
 }
 """Programs that Debian 12 lacks or has in an old version, and their packages on conda-forge."""

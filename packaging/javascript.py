@@ -13,20 +13,18 @@ from __future__ import annotations
 
 import argparse
 import hashlib
-import re
+import os
 import shutil
 import subprocess
 from pathlib import Path
 from typing import Final
 
 import environment
-from environment import ROOT
+from environment import NODE, NODE_MAJOR, ROOT
 
 TOOLS: Final = ROOT / "tests" / "javascript"
 EXEMPT: Final = TOOLS / "exempt.txt"
 """Lists the files that are older than these checks. A file leaves it when it is rewritten."""
-NODE_MIN: Final = (18, 18)
-"""ESLint's requirement, which Debian 12 meets."""
 
 
 def exempt_files() -> list[str]:
@@ -45,7 +43,21 @@ def has_node() -> bool:
     if not (shutil.which("node") and shutil.which("npm")):
         return False
     version = subprocess.run(["node", "--version"], capture_output=True, text=True).stdout
-    return tuple(map(int, re.findall(r"\d+", version))) >= NODE_MIN
+    major = version.removeprefix("v").partition(".")[0]
+    return major.isdigit() and int(major) >= NODE_MAJOR
+
+
+def ensure_node() -> bool:
+    """Put conda-forge's Node.js first on PATH if needed. Returns whether a recent one is there."""
+    if not has_node() and environment.ensure_from_conda(NODE):
+        # The package's own folder also has an openssl and a zstd, which would hide the system's.
+        links = NODE.parents[1] / "links"
+        links.mkdir(exist_ok=True)
+        for name in ("node", "npm"):
+            if not (links / name).is_symlink():
+                (links / name).symlink_to(NODE.with_name(name))
+        os.environ["PATH"] = f"{links}:{os.environ['PATH']}"
+    return has_node()
 
 
 def ensure_modules(directory: Path) -> None:
@@ -62,8 +74,8 @@ def ensure_modules(directory: Path) -> None:
 
 def check(root: Path = ROOT, *, fix: bool = False) -> None:
     """Run both tools, and exit if one objects. Without Node.js, only CI exits."""
-    if not has_node():
-        reason = f"npm and Node.js {NODE_MIN[0]}.{NODE_MIN[1]} or newer are not installed"
+    if not ensure_node():
+        reason = f"npm and Node.js {NODE_MAJOR} or newer are not installed"
         if environment.is_ci():
             raise SystemExit(f"CI must check the JavaScript, but {reason}")
         environment.say(f"SKIPPED the JavaScript's format and lint: {reason}")

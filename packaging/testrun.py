@@ -53,8 +53,6 @@ COMMON_COMMANDS: Final = {
     "git": "git",
     "ip": "iproute2",
     "mkfs.ext4": "e2fsprogs",
-    "node": "nodejs",
-    "npm": "npm",
     "openssl": "openssl",
     "zstd": "zstd",
 }
@@ -156,7 +154,9 @@ REQUIREMENTS: Final = {
 }
 """What each tier or part needs in addition to COMMON_COMMANDS."""
 
-PROGRAMS: Final = frozenset(COMMON_COMMANDS).union(*(r.commands for r in REQUIREMENTS.values()))
+PROGRAMS: Final = frozenset({"node", "npm"}).union(
+    COMMON_COMMANDS, *(each.commands for each in REQUIREMENTS.values())
+)
 
 STANDARD_MODULES: Final = {
     "ctypes": "libffi-dev",
@@ -304,9 +304,12 @@ def _install(names: Iterable[str], *, selection: bool = False) -> None:
             continue
         if not environment.ensure_from_conda(program):
             _report_missing(f"{environment.CONDA_PACKAGES[program]} is installed with micromamba")
-    if any(each.node_modules for each in needs) and javascript.has_node():
+    if not javascript.ensure_node():
+        _report_missing(f"install Node.js {environment.NODE_MAJOR} with npm, or micromamba")
+        return
+    if any(each.node_modules for each in needs):
         javascript.ensure_modules(ROOT / "tests" / "clients" / "node")
-    if not selection and any(each.joplin for each in needs) and javascript.has_node():
+    if not selection and any(each.joplin for each in needs):
         _ensure_joplin()
 
 
@@ -315,7 +318,7 @@ def _ensure_joplin() -> None:
     prefix = Path(shutil.which("node") or "").resolve().parent.parent
     has_headers = (prefix / "include" / "node" / "node_api.h").exists()
     if not (has_headers and shutil.which("g++") and shutil.which("make")):
-        _report_missing("Joplin is built with g++, make and the headers of Node.js (libnode-dev)")
+        _report_missing("Joplin is built with g++, make and the headers of Node.js")
         return
     javascript.ensure_modules(JOPLIN)
     if JOPLIN_BUILT.exists():

@@ -23,6 +23,7 @@ jobs:
         with:
           fetch-depth: 0 # the tests run earlier releases
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
       - name: Choose new seeds for a scheduled run
         if: github.event_name == 'schedule'
         run: echo "SEED_OFFSET=$((GITHUB_RUN_NUMBER * 10000))" | tee -a "$GITHUB_ENV"

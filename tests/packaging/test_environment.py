@@ -47,6 +47,7 @@ def calls(tmp_path, monkeypatch):
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(environment, "ROOT", tmp_path)
+    monkeypatch.setattr(environment, "ensure_from_conda", lambda _: False)
     monkeypatch.setattr(environment, "_update_package_lists", lambda: None)
     return lambda: log.read_text().splitlines()
 
@@ -57,7 +58,8 @@ def test_an_ordinary_user_is_told_what_is_missing_and_sudo_is_not_tried(calls, m
     testrun._install(["mutants"])
     assert calls() == []
     told = capfd.readouterr().err
-    assert "will be skipped: as root, `apt-get install curl e2fsprogs git iproute2 nodejs" in told
+    assert "will be skipped: as root, `apt-get install curl e2fsprogs git iproute2 openssl" in told
+    assert "will be skipped: install Node.js 26 with npm, or micromamba." in told
 
 
 def test_a_package_that_apt_does_not_know_does_not_keep_the_others_out(calls, monkeypatch):

@@ -1,7 +1,11 @@
 """The test command checks new and rewritten scripts with Prettier and ESLint."""
 
+import os
+import shutil
+
 import pytest
 
+import environment
 import javascript
 from environment import ROOT
 from tests.support.requirements import unavailable
@@ -28,7 +32,34 @@ def test_a_new_file_is_checked_wherever_it_is(tmp_path):
     assert javascript.checked_files(tmp_path) == new
 
 
+def fake_node(folder, version):
+    for name in ("node", "npm", "openssl"):
+        write(folder, name, f"#!/bin/sh\necho {version}\n")
+        (folder / name).chmod(0o755)
+
+
+@pytest.mark.parametrize(
+    ("installed", "used"),
+    [("v18.20.4", "conda"), ("v25.9.0", "conda"), ("", "conda"), ("v26.0.0", "system")],
+)
+def test_conda_forges_node_is_used_only_instead_of_an_old_one(
+    tmp_path, monkeypatch, installed, used
+):
+    def install(program):
+        fake_node(program.parent, "v26.1.0")
+        return True
+
+    fake_node(tmp_path / "system" / "bin", installed)
+    monkeypatch.setitem(os.environ, "PATH", str(tmp_path / "system" / "bin"))
+    monkeypatch.setattr(javascript, "NODE", tmp_path / "conda" / "bin" / "node")
+    monkeypatch.setattr(environment, "ensure_from_conda", install)
+    assert javascript.ensure_node()
+    assert os.path.realpath(shutil.which("node")) == str(tmp_path / used / "bin" / "node")
+    assert shutil.which("openssl") == str(tmp_path / "system" / "bin" / "openssl")
+
+
 def test_without_node_the_check_is_skipped_except_in_ci(monkeypatch, capfd):
+    monkeypatch.setattr(environment, "ensure_from_conda", lambda _: False)
     monkeypatch.setenv("PATH", "/nonexistent")
     monkeypatch.delenv("CI", raising=False)
     javascript.check()
