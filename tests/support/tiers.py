@@ -10,8 +10,8 @@ tests average a fifth of a second. A test that takes more than a few seconds, or
 that the standard tier does not install (see `REQUIREMENTS` in packaging/testrun.py), belongs in
 another part.
 
-CI takes about 30 minutes on two cores and must stay within 50, so of the long tier it runs only
-WHOLE_IN_CI and SELECTION.
+CI must stay within 50 minutes on two cores, so of the long tier it runs only WHOLE_IN_CI and
+SELECTION.
 
 tests/conftest.py applies these rules. packaging/testrun.py reads them before anything is
 installed, so this module imports only the standard library.
