@@ -327,6 +327,7 @@ def _ensure_joplin() -> None:
     # With these options, neither a binary nor the headers are downloaded.
     settings = {"npm_config_build_from_source": "true", "npm_config_nodedir": str(prefix)}
     settings["CFLAGS"] = "-O0"  # Optimizing SQLite would take minutes.
+    settings["CPPFLAGS"] = f"-I{prefix}/include"  # conda-forge keeps libuv's headers there.
     rebuild = ["npm", "rebuild", "sqlite3", "--ignore-scripts=false", "--loglevel=error"]
     environment.run(rebuild, cwd=JOPLIN, settings=os.environ | settings)
     JOPLIN_BUILT.touch()
