@@ -201,7 +201,7 @@ async def _serve(
         *([f"{options.card}/{CARD_CODE}"] if options.card else []),
     ]
     async with contextlib.AsyncExitStack() as stop:
-        await stop.enter_async_context(taking_updates(console))
+        await stop.enter_async_context(taking_updates(console, stopping.is_set))
         console_listeners = ConsoleListeners(console)
         opened = await stop.enter_async_context(open_console(console_listeners, options.console))
         options = replace(options, console=opened)  # The wizard writes these into garage.toml.

@@ -27,9 +27,11 @@ DAILY_RUN: Final = "usr/local/sbin/garage-lite-upgrade"
 
 
 @asynccontextmanager
-async def taking_updates(console: Console) -> AsyncIterator[None]:
+async def taking_updates(console: Console, is_stopping: Callable[[], bool]) -> AsyncIterator[None]:
     """Enter this before the console listens, and leave it after the node has stopped."""
-    updater = Updater(console.files, console.account.directory, console.clock, console.privileged)
+    updater = Updater(
+        console.files, console.account.directory, console.clock, console.privileged, is_stopping
+    )
     console.services.add(UPDATER, updater)
     console.services.add(UPDATES, updater)
     try:

@@ -184,7 +184,7 @@ async def _serve(
         restart = stopping.restart if notifier.is_supervised else None
         is_first_start = True
         async with (
-            taking_updates(console),
+            taking_updates(console, stopping.is_set),
             console_listeners.listen_all(notifier.inherited_sockets),
         ):
             while not stopping.is_set() or is_first_start:

@@ -5,16 +5,17 @@ from __future__ import annotations
 import contextlib
 import os
 import shlex
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.processes import ProcessCluster
+from tests.cluster.processes import ProcessCluster, process_cluster
 from tests.privileged.host import SimBox, SimPrivilegedService
 from tests.release.nodes import TreeNode
 from tests.release.released_code import extract_release
 from tests.services.system_update.system import NEW, NEWER, System, offset_at_hour
-from tests.support.process import free_ports
+from tests.support.process import NodeProcess, free_ports
 
 
 class FlashedNode(TreeNode):
@@ -39,6 +40,33 @@ class FlashedNode(TreeNode):
     def waits_for(self, reason: str) -> bool:
         assert not self.box.ended
         return self.status()["restartWaitingFor"] == reason
+
+
+@contextlib.contextmanager
+def stalled_request(node: NodeProcess) -> Iterator[None]:
+    """A node that stops waits some seconds for this request, and answers its peers meanwhile."""
+    with contextlib.closing(node._admin_connection()) as connection:
+        headers = {**node.admin_headers(), "content-length": "2"}
+        connection.request("POST", "/v2/CreateKey", b"{", headers)
+        node.asked("GetClusterHealth")  # By now the node has read the other request's head.
+        yield
+
+
+def test_a_server_that_is_stopping_holds_back_its_peers(tmp_path: Path) -> None:
+    with process_cluster(tmp_path) as cluster:
+        cluster.start()
+        stopping, peer, _ = cluster.nodes
+        node_id = stopping.id()
+
+        def is_updating() -> bool:
+            return peer.asked(f"GetUpdateStatus?node={node_id}")["success"][node_id]["updating"]
+
+        assert not is_updating()
+        with stalled_request(stopping):
+            stopping.process.terminate()
+            cluster.until(lambda: "Stopping" in stopping.log_tail())
+            assert is_updating()
+        stopping.stop()
 
 
 @pytest.mark.timeout(600)
@@ -78,7 +106,8 @@ def test_boxes_restart_one_at_a_time_beside_a_node_of_the_last_release(tmp_path:
         [second] = set(boxes) - {first}
         cluster.until(lambda: second.waits_for("other_update"))
 
-        first.stop()
+        with stalled_request(first):
+            first.stop()
         cluster.until(lambda: second.waits_for("unhealthy"))
         (first.system.root / "run/reboot-required").unlink()
         first.system.record("boot", on_trial=True)

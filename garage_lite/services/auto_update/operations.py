@@ -86,7 +86,7 @@ async def _status(context: AdminContext) -> UpdateStatus:
     found: UpdateStatus = {
         "version": __version__,
         "releaseUrl": key.RELEASE_URL if updater.finds_releases() else None,
-        "updating": updater.lock.locked()
+        "updating": updater.holds_back_peers()
         or is_on_trial
         or bool(system and system["kernelOnTrial"]),
         "uptimeSecs": (context.clock.monotonic_us() - context.started_us) // 1_000_000,

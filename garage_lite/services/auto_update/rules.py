@@ -3,7 +3,8 @@
 Nodes take turns without a clock or a leader. A node first reports that it is updating, and then
 asks all others. It goes on only if each of them answers that it is not. Of two nodes that decide at
 once, at least one therefore sees the other, and tries again after a random pause. A node that
-restarts gives no answer, and afterwards reports that it is updating until its trial has ended.
+restarts reports that it is updating while it shuts down, then gives no answer, and afterwards
+reports it again until its trial has ended.
 """
 
 from __future__ import annotations

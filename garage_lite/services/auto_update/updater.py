@@ -139,9 +139,16 @@ class PackageUpdate:
 
 class Updater:
     def __init__(
-        self, files: Files, directory: str, clock: Clock, privileged: PrivilegedClient | None
+        self,
+        files: Files,
+        directory: str,
+        clock: Clock,
+        privileged: PrivilegedClient | None,
+        is_stopping: Callable[[], bool],
     ) -> None:
-        """`directory` holds the update settings, and a package that waits to be installed."""
+        """`directory` holds the update settings, and a package that waits to be installed.
+        `is_stopping` returns whether the process has begun to shut down."""
+        self._is_stopping = is_stopping
         self.files, self.directory, self._privileged = files, directory, privileged
         self._runner = WorkerRunner(clock, bool)
         self.lock = asyncio.Lock()
@@ -153,6 +160,14 @@ class Updater:
 
     async def stop(self) -> None:
         await self._runner.stop()
+
+    def holds_back_peers(self) -> bool:
+        """Whether the other nodes must not restart now.
+
+        A shutdown cancels the holder of `lock`, but the node answers its peers for some seconds
+        more. They must not take their turn then.
+        """
+        return self.lock.locked() or self._is_stopping()
 
     def method(self) -> UpdateMethod:
         """Raises UpdateRefused, which explains how to update this installation instead."""

@@ -50,7 +50,9 @@ class Box:
             self.installed.append((self.directory / package.PACKAGE_FILE).read_text())
 
         self.privileged = SimpleNamespace(path=str(self.directory), call=call)
-        self.updater = updater.Updater(LocalFiles(), str(self.directory), self, self.privileged)
+        self.updater = updater.Updater(
+            LocalFiles(), str(self.directory), self, self.privileged, lambda: False
+        )
         runner = WorkerRunner(self, lambda: self.is_sane)
         self.service = await service.AutoUpdate(
             self.updater, self, SystemEntropy(), runner, reason_to_wait, package.is_on_trial

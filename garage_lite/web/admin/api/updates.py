@@ -85,7 +85,7 @@ class UpdateStatus(TypedDict):
     waitingFor: str | None
     """night, clock, backup, unhealthy, other_update, failed_elsewhere or downgraded"""
     updating: bool
-    """Whether the node is asking for its turn, downloading, installing or on trial"""
+    """Whether the node is asking for its turn, downloading, installing, stopping or on trial"""
     failed: UpdateStatusFailed | None
     """The last version that failed on this node"""
     error: str | None
