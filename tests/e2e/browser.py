@@ -146,8 +146,15 @@ def check_accessible(page: Page) -> None:
         f"{each['id']}: {each['help']}: {node['html'][:200]} {node.get('failureSummary', '')[:300]}"
         for each in found
         for node in each["nodes"]
+        if each["id"] != "label-content-name-mismatch" or not _label_is_its_text(page, node)
     ]
     assert not told, "\n".join(told)
+
+
+def _label_is_its_text(page: Page, node: dict) -> bool:
+    """A long file name is two boxes, so that its middle can be cut. axe sees a space there."""
+    is_same = "link => link.querySelector('.entry-name')?.textContent === link.ariaLabel"
+    return page.locator(node["target"][0]).evaluate(is_same)
 
 
 def check_fits(page: Page) -> None:
