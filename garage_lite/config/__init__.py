@@ -47,6 +47,7 @@ from garage_lite.config.secret_files import (
     choose_secret,
     parse_rpc_secret,
     read_secret,
+    secret_origin,
     write_secret,
 )
 from garage_lite.core.block.markers import DataDirectory
@@ -219,7 +220,7 @@ class Config:
     warnings: tuple[str, ...] = ()
     """Warnings to log at startup."""
     placeholder_settings: tuple[str, ...] = ()
-    """The names of the settings that are ignored, because their secret is a placeholder."""
+    """The settings, variables and files that are ignored, because they hold a placeholder."""
 
     @property
     def cluster_key_paths(self) -> tuple[str, ...]:
@@ -309,7 +310,7 @@ def from_table(table: Mapping[str, Any], source: str | None, flags: GlobalFlags)
     config = Config(**values, source=source, warnings=_warnings(table, where, directories))
     for name in ("admin_token", "metrics_token"):
         if is_placeholder(admin[name] or ""):
-            config = with_placeholder_setting(config, name)
+            config = with_placeholder_setting(config, secret_origin(admin, name, flags))
     return config
 
 

@@ -125,6 +125,16 @@ def choose_secret(
     return None
 
 
+def secret_origin(values: Mapping[str, Any], name: str, flags: GlobalFlags) -> str:
+    """Name the place from which `choose_secret` takes a secret, so that the owner can correct it.
+
+    `flags` does not record whether a value came from an option or a variable, so both are named.
+    """
+    if getattr(flags, name) is not None:
+        return f"GARAGE_{name.upper()} (--{name.replace('_', '-')})"
+    return str(getattr(flags, f"{name}_file") or values.get(f"{name}_file") or name)
+
+
 def is_own_secret(path: str, metadata_dir: str) -> bool:
     """Return whether a file is one of the node's own, whose mode it restores when it starts."""
     directory, name = os.path.split(os.path.abspath(path))

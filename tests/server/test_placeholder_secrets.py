@@ -8,6 +8,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from garage_lite.config import GlobalFlags, embedded_table, from_table
 from garage_lite.core.text.placeholders import is_placeholder
 from tests.release.archives import RELEASES, version_of
 from tests.release.released_code import extract_release
@@ -43,6 +44,23 @@ def test_secrets(text):
     assert not is_placeholder(text)
 
 
+@pytest.mark.tier("standard")
+@pytest.mark.parametrize("token", ["admin", "metrics"])
+def test_the_warning_names_what_overrides_a_good_token(tmp_path, token):
+    table, file = embedded_table(str(tmp_path)), tmp_path / "token"
+    table["admin"][f"{token}_token"] = ADMIN_TOKEN
+    file.touch(0o600)
+    file.write_text(FROM_A_GUIDE)
+    variable = f"GARAGE_{token.upper()}_TOKEN"
+    for environment, place in (
+        ({variable: FROM_A_GUIDE}, f"{variable} (--{token}-token)"),
+        ({f"{variable}_FILE": str(file)}, str(file)),
+    ):
+        config = from_table(table, None, GlobalFlags().with_environment(environment))
+        assert config.placeholder_settings == (place,)
+        assert config.warnings[-1].startswith(f"{place} is ignored: its value is a placeholder")
+
+
 def status(node, path, token):
     headers = [f"Authorization: Bearer {token}"] if token else []
     curl = ["curl", "-so/dev/null", "-w%{http_code}", *(f"-H{each}" for each in headers)]
@@ -75,7 +93,7 @@ def test_a_token_opens_nothing_and_a_backup_of_its_node_restores(tmp_path):
         for token in (FROM_A_GUIDE, "${METRICS_TOKEN}", ""):
             assert status(node, "/metrics", token) == 403
         assert "admin_token is ignored: its value is a placeholder" in node.log.read_text()
-        assert subjects(node, "placeholder_setting") == ["admin_token", "metrics_token"]
+        assert subjects(node, "placeholder_setting") == [str(file), "admin_token"]
         troubles = run(node, "troubles")
         assert troubles.returncode == 1 and "ignores admin_token" in troubles.stdout
         assert "openssl rand -hex 32" in troubles.stdout

@@ -123,7 +123,7 @@ class NodeFacts:
     """The TCP port of the website endpoint, or None if it has none."""
     site_secure: bool = False
     placeholder_settings: tuple[str, ...] = ()
-    """The names of the settings that are ignored, because their secret is a placeholder."""
+    """The settings, variables and files that are ignored, because they hold a placeholder."""
     file_system_warnings: tuple[FileSystemWarning, ...] = ()
     is_trial_restore: bool = False
 
