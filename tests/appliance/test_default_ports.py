@@ -1,7 +1,10 @@
 """The manual's `garage-lite appliance -d DIR`, with its default ports, in a network namespace."""
 
 import contextlib
+import html
 import re
+import shlex
+import shutil
 import subprocess
 import sys
 
@@ -101,3 +104,23 @@ def test_root_keeps_a_free_port_80_and_starts_without_it_if_it_is_taken_later(ho
     (host.folder / "box/storage").rename(host.folder / "unplugged")
     with host._running(*PROGRAM, "appliance", "-d", host.folder / "box", log=host.log) as process:
         until(lambda: host.port_80() == "console", process=process, log=host.log.read_text)
+
+
+def test_the_advice_for_a_forbidden_folder_works_for_whoever_runs_the_box(host):
+    disk = host.folder / "My Disk; it's $HOME"
+    disk.mkdir()
+    shutil.chown(disk, "nobody")
+    like_a_user = ("setpriv", "--bounding-set=-dac_override")
+    command, text = (*PROGRAM, "appliance", "-d", host.folder / "box"), host.log.read_text
+    choice = ("--data", "place=other&alone=yes", "--data-urlencode", f"folder={disk}")
+    with host._running(*like_a_user, *command, log=host.log) as process:
+        until(lambda: "Setup code" in text(), process=process, log=text)
+        code = re.search(r"Setup code: (\S+)", text())[1]
+        host.curl(3903, "/setup/claim", "--data", f"code={code}&password=seven+green+lanterns")
+        page = host.curl(3903, "/setup/storage", *choice)
+        advice = html.unescape(re.search("run: sudo ([^<]+)<", page)[1])
+        assert shlex.split(advice)[-1] == str(disk)
+        subprocess.run(advice, shell=True, check=True)
+        host.curl(3903, "/setup/storage", *choice)
+        assert "<Error>" in host.curl(3900, "/"), text()
+    assert str(disk) in (host.folder / "box/garage.toml").read_text()

@@ -61,7 +61,7 @@ async def add_disk(ctx: RequestContext) -> web.StreamResponse:
         is_backup = refused.code == disks.HOLDS_BACKUP
         return await _disks_page(ctx, disk_error_text(ctx, refused), choice, is_backup)
     if problem := (await machine.probe(path)).problem:
-        return await _disks_page(ctx, ctx.t(f"storage.{problem}", path=path))
+        return await _disks_page(ctx, storage.problem_text(ctx, problem, path))
     try:
         await machine.settings.add_data_directory(path, _states(ctx))
     except (GarageLiteError, OSError) as error:

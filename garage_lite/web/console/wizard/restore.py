@@ -91,7 +91,7 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
         return await _form(ctx, backup, ctx.t("storage.no_path"), path)
     problem = as_target(await ctx.machine.probe(path), backup).problem
     if problem:
-        wrong = ctx.t(f"storage.{problem}", path=path)
+        wrong = storage.problem_text(ctx, problem, path)
         return await _form(ctx, backup, wrong, path)
     keep = "yes" if backup.members else fields.get("keep_password", "")
     await ctx.progress.save_drafts(into=path, started="yes", keep_password=keep, incomplete="")

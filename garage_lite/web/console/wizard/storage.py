@@ -11,6 +11,8 @@ form of earlier versions does.
 
 from __future__ import annotations
 
+import os
+import shlex
 from collections.abc import Mapping
 from html import escape
 from typing import Final
@@ -74,7 +76,7 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
         return await show(ctx, wrong=message, picked=path)
     place = await ctx.machine.probe(path)
     if place.problem:
-        message = ctx.t(f"storage.{place.problem}", path=path)
+        message = problem_text(ctx, place.problem, path)
         return await show(ctx, wrong=message, picked=path)
     capacity = capacity_of(place, int(share))
     is_alone &= not place.existing_node
@@ -96,6 +98,15 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
             return await show(ctx, wrong=ctx.t("place.failed", why=error.message), picked=path)
         await ctx.progress.advance(WizardEvent.LAID_OUT)
     return see_other(ctx.progress.page())
+
+
+def problem_text(ctx: RequestContext, problem: str, path: str) -> str:
+    """Explain why a folder can't be used. The result is not HTML-escaped.
+
+    Only the package has the user `garage-lite`, so the remedy names whoever runs this process.
+    """
+    command = shlex.join(["sudo", "install", "-d", "-o", str(os.geteuid()), path])
+    return ctx.t(f"storage.{problem}", command=command)
 
 
 def disk_notices(ctx: RequestContext) -> str:
@@ -261,7 +272,7 @@ def tile(ctx: RequestContext, place: DataLocation, chosen: bool, disk: HostDisk 
         message += f" {t('old_data.on_disk', size=size_text(ctx.language, place.old_bytes))}"
     remark = ""
     if place.problem:
-        text = t(f"storage.{place.problem}", path=place.path)
+        text = problem_text(ctx, place.problem, place.path)
         remark = f'<span class="error">{escape(text)}</span>'
     elif place.existing_node:
         text = t("storage.holds", node=place.existing_node[:8])
