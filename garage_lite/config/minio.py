@@ -12,6 +12,7 @@ from garage_lite.core.errors import ConfigError, InvalidArgument, InvalidName, I
 from garage_lite.core.model import cors
 from garage_lite.core.store.catalog.names import check_access_key, check_bucket_name
 from garage_lite.core.text.normalize import trim
+from garage_lite.core.text.placeholders import is_placeholder
 
 _READ: Final = ("ListBucket", "GetObject")
 _WRITE: Final = (
@@ -60,6 +61,8 @@ class MinioVariables:
                 continue
             if not user or not password:
                 raise ConfigError(f"{names[bool(user)]} is missing: set both or neither")
+            if is_placeholder(password):
+                return user, password  # The caller reports this, and starts without the key.
             try:
                 check_access_key(user, password)
             except InvalidArgument as error:

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import subprocess
 from urllib.request import urlopen
 
@@ -113,10 +114,10 @@ def test_a_token_opens_nothing_and_a_backup_of_its_node_restores(tmp_path):
 
 def test_no_first_key_is_made_of_a_placeholder(tmp_path):
     node = VolumeProcess(tmp_path)
-    node.root_key = Key("admin", "${MINIO_ROOT_PASSWORD}")
-    with node.running(lay_out=False), node.s3_client(node.root_key, "us-east-1") as client:
-        assert client.call("PUT", "photos").status == 403
-        assert subjects(node, "placeholder_setting") == ["MINIO_ROOT_PASSWORD"]
+    for node.root_key in (Key("admin", "${MINIO_ROOT_PASSWORD}"), Key("$USER", "$PASS")):
+        with node.running(lay_out=False), node.s3_client(node.root_key, "us-east-1") as client:
+            assert client.call("PUT", "photos").status == 403
+            assert subjects(node, "placeholder_setting") == ["MINIO_ROOT_PASSWORD"]
     node.root_key = Key("admin", "a secret that the owner chose")
     with node.running(lay_out=False), node.s3_client(node.root_key, "us-east-1") as client:
         assert client.call("PUT", "photos").status == 200
@@ -137,8 +138,9 @@ def test_no_default_key_is_made_of_a_placeholder(tmp_path):
 def test_an_imported_key_and_a_new_passphrase_are_refused(tmp_path):
     backup = tmp_path / "backup"
     with NodeProcess(tmp_path).running() as node:
-        refused = run(node, "key", "import", "--yes", "app", "$APP_SECRET")
-        assert refused.returncode == 1 and "placeholder" in refused.stderr
+        for secret in ("$APP_SECRET", "$NAME"):
+            refused = run(node, "key", "import", "--yes", "app", secret)
+            assert refused.returncode == 1 and "placeholder" in refused.stderr
         assert node.asked("ListKeys") == []
         create = ("backup", "create", backup, "--encrypt")
         refused = run(node, *create, GARAGE_BACKUP_PASSPHRASE="$(cat /etc/backup.key)")
@@ -154,14 +156,16 @@ def test_an_imported_key_and_a_new_passphrase_are_refused(tmp_path):
             assert run(node, "backup", "verify", backup, **good).returncode == 0
 
 
-@pytest.mark.parametrize("line", ['secret = "$APP_SECRET"', 'secret_env = "UNEXPANDED"'])
+@pytest.mark.parametrize(
+    "line", ['secret = "$APP_SECRET"', 'secret = "$NAME"', 'secret_env = "UNEXPANDED"']
+)
 def test_provisioning_creates_nothing_with_a_placeholder(tmp_path, line):
     file = tmp_path / "users.toml"
     file.write_text(f"[buckets.photos]\n[users.app]\n{line}\n")
     with NodeProcess(tmp_path).running() as node:
         pass
     done = run(node, "server", GARAGE_LITE_PROVISION_FILE=str(file), UNEXPANDED=FROM_A_GUIDE)
-    assert done.returncode == 1 and "users.app: the secret is a placeholder" in done.stderr
+    assert done.returncode == 1 and re.search("users.app: .* is a placeholder", done.stderr)
     with node.running(lay_out=False):
         assert node.asked("ListKeys") == node.asked("ListBuckets") == []
 

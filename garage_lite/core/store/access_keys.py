@@ -23,11 +23,14 @@ from garage_lite.core.store.catalog.bucket_rows import (
     stored_key,
 )
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.catalog.names import check_access_key, new_key_id, new_secret
+from garage_lite.core.store.catalog.names import (
+    check_access_key,
+    new_key_id,
+    new_secret,
+    refuse_placeholder_secret,
+)
 from garage_lite.core.store.catalog.transactions import in_records, write_edit
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.text.coded import coded
-from garage_lite.core.text.placeholders import is_placeholder
 
 _MATCHES_SHOWN: Final = 10
 
@@ -76,14 +79,7 @@ class AccessKeys:
         because its tombstone remains and would delete the imported key on merge.
         """
         check_access_key(key_id, secret)
-        if is_placeholder(secret):
-            raise InvalidArgument(
-                coded(
-                    "key.placeholder",
-                    "The secret key is a placeholder, such as $NAME or $(command), that nothing has"
-                    " replaced. Enter the secret itself.",
-                )
-            )
+        refuse_placeholder_secret(secret)
         return await self._add(key_id, secret, name, expiration_ms, account, policy)
 
     async def _add(

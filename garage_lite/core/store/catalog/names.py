@@ -12,6 +12,8 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument, InvalidName
 from garage_lite.core.model.ordering import folded
 from garage_lite.core.ports import Entropy
+from garage_lite.core.text.coded import coded
+from garage_lite.core.text.placeholders import is_placeholder
 
 _BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", re.ASCII)
 _IPV4: Final = re.compile(r"\d{1,3}(\.\d{1,3}){3}", re.ASCII)
@@ -61,8 +63,21 @@ def check_access_key(key_id: str, secret: str) -> None:
             "The access key id must have 3 to 128 characters of A-Z, a-z, 0-9 and '._@+-'."
         )
     if not (secret.isprintable() and secret == secret.strip() and 8 <= len(secret.encode()) <= 256):
+        refuse_placeholder_secret(secret)  # $NAME is too short, but a longer name would not help.
         raise InvalidArgument(
             "The secret key must have 8 to 256 printable characters, and no space at either end."
+        )
+
+
+def refuse_placeholder_secret(secret: str) -> None:
+    """Raise InvalidArgument if the secret of a new key is a placeholder."""
+    if is_placeholder(secret):
+        raise InvalidArgument(
+            coded(
+                "key.placeholder",
+                "The secret key is a placeholder, such as $NAME or $(command), that nothing has"
+                " replaced. Enter the secret itself.",
+            )
         )
 
 
