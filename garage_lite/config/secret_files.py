@@ -126,13 +126,15 @@ def choose_secret(
 
 
 def secret_origin(values: Mapping[str, Any], name: str, flags: GlobalFlags) -> str:
-    """Name the place from which `choose_secret` takes a secret, so that the owner can correct it.
-
-    `flags` does not record whether a value came from an option or a variable, so both are named.
-    """
+    """Name the place from which `choose_secret` takes a secret, for the owner to correct."""
     if getattr(flags, name) is not None:
-        return f"GARAGE_{name.upper()} (--{name.replace('_', '-')})"
+        return variable_and_option(name)
     return str(getattr(flags, f"{name}_file") or values.get(f"{name}_file") or name)
+
+
+def variable_and_option(name: str) -> str:
+    """Name both ways to give a secret of `GlobalFlags`, which does not record the one used."""
+    return f"GARAGE_{name.upper()} (--{name.replace('_', '-')})"
 
 
 def is_own_secret(path: str, metadata_dir: str) -> bool:

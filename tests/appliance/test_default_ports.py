@@ -124,3 +124,24 @@ def test_the_advice_for_a_forbidden_folder_works_for_whoever_runs_the_box(host):
         host.curl(3903, "/setup/storage", *choice)
         assert "<Error>" in host.curl(3900, "/"), text()
     assert str(disk) in (host.folder / "box/garage.toml").read_text()
+
+
+def test_the_log_names_the_variables_that_a_box_ignores(host):
+    config, token = host.folder / "box/garage.toml", "4f9c2a7e51b0d6c3" * 4
+    ignored = {
+        "GARAGE_RPC_SECRET": token,
+        "GARAGE_ADMIN_TOKEN_FILE": host.folder / "token",
+        "GARAGE_METRICS_TOKEN": token,
+        "GARAGE_CONFIG_FILE": host.folder / "other.toml",
+    }
+    with host.appliance("env", *(f"{name}={value}" for name, value in ignored.items())):
+        log = host.log.read_text()
+    assert re.findall(rf"(GARAGE_\w+) .* is ignored: .* {config}", log) == list(ignored)
+    assert token not in log
+    config.write_text(config.read_text().replace("[admin]", f'[admin]\nmetrics_token = "{token}"'))
+    (host.folder / "cookies").unlink()  # The owner's login would open /metrics too.
+    with host.appliance("env", f"GARAGE_CONFIG_FILE={config}"):
+        status = ("-o", "/dev/null", "-w", "%{http_code}")
+        assert host.curl(3903, "/metrics", *status) == "403"
+        assert host.curl(3903, "/metrics", *status, "-H", f"Authorization: Bearer {token}") == "200"
+        assert "is ignored" not in host.log.read_text()

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.config.secret_files import GlobalFlags, variable_and_option
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ConfigError
 from garage_lite.system import SystemEntropy
+
+log = logging.getLogger(__name__)
 
 DIRECTORY: Final = "/var/lib/garage-lite"
 
@@ -27,12 +31,30 @@ def appliance(context: Context) -> int:
     given = {name: values[name] for name in ("s3", "rpc", "web", "caretaker") if values[name]}
     directory = os.path.abspath(values["directory"] or DIRECTORY)
     config_path = f"{directory}/{CONFIG_NAME}"
+    for option in _ignored_options(context.flags, config_path):
+        log.warning("%s is ignored: an appliance reads only the file %s", option, config_path)
     given["console"] = tuple(values["console"] or default_addresses(LocalFiles(), config_path))
     if values["code_file"]:
         given["code_files"] = tuple(os.path.abspath(path) for path in values["code_file"])
     if values["card"]:
         given["card"] = os.path.abspath(values["card"])
     return run_appliance(ApplianceOptions(directory, **given))
+
+
+def _ignored_options(flags: GlobalFlags, config_path: str) -> list[str]:
+    """Name the given options and variables that `server` would use, and an appliance does not.
+
+    Using them now would replace the working secrets of boxes that have always ignored them.
+    """
+    ignored = [
+        variable_and_option(name)
+        for secret in ("rpc_secret", "admin_token", "metrics_token")
+        for name in (secret, f"{secret}_file")
+        if getattr(flags, name) is not None
+    ]
+    if flags.config_file and os.path.realpath(flags.config_file) != os.path.realpath(config_path):
+        ignored.append("GARAGE_CONFIG_FILE (-c)")
+    return ignored
 
 
 def setup_code(context: Context) -> None:
