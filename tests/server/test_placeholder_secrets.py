@@ -128,10 +128,12 @@ def test_no_default_key_is_made_of_a_placeholder(tmp_path):
     node = NodeProcess(tmp_path)
     variables = {"GARAGE_DEFAULT_ACCESS_KEY": "app", "GARAGE_DEFAULT_SECRET_KEY": FROM_A_GUIDE}
     command = [*node._command(), "server", "--single-node", "--default-access-key"]
+    command.append("--default-bucket")
+    variables["GARAGE_DEFAULT_BUCKET"] = "photos"
     with node, node.log.open("w") as log:
         node.process = subprocess.Popen(command, env=os.environ | variables, stderr=log)
         until(lambda: "is ready" in node.log_tail(), process=node.process, log=node.log_tail)
-        assert node.asked("ListKeys") == []
+        assert node.asked("ListKeys") == node.asked("ListBuckets") == []
         assert subjects(node, "placeholder_setting") == ["GARAGE_DEFAULT_SECRET_KEY"]
 
 
