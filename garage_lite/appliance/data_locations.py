@@ -86,7 +86,8 @@ def probe_location(files: Files, path: str, entropy: Entropy, clock: Clock) -> D
         make_directory_durably(files, path)
         speed = write_and_read(files, path, entropy.token(_PROBE_BYTES), clock)
     except PermissionError:
-        return replace(place, problem="permission")
+        # The advice for "permission" gives the folder away, so it must be known to be unused.
+        return replace(place, problem="permission" if _can_list(files, path) else "unreadable")
     except OSError:
         return replace(place, problem="readonly")
     return replace(place, problem="broken") if speed is None else replace(place, speed=speed)
@@ -119,10 +120,24 @@ def _measure_write_speed(file: File, content: bytes, clock: Clock) -> int:
     return (number + 1) * len(content) * 1_000_000 // max(1, taken)
 
 
+def _nearest_existing(files: Files, path: str) -> str:
+    """Return `path`, or the closest folder above it that this process can see."""
+    while not files.exists(path) and path not in ("", "/"):
+        path = path.rpartition("/")[0] or "/"
+    return path
+
+
+def _can_list(files: Files, path: str) -> bool:
+    """Return whether this process can list `path`, or the folder in which it would be created."""
+    try:
+        files.names(_nearest_existing(files, path))
+    except OSError:
+        return False
+    return True
+
+
 def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
-    here = path
-    while not files.exists(here) and here not in ("", "/"):
-        here = here.rpartition("/")[0] or "/"
+    here = _nearest_existing(files, path)
     kind = "disk"
     if mount.device.startswith("mmcblk"):
         kind = "sd"
@@ -137,7 +152,7 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
         if not holds and files.exists(path) and _has_other_files(files.names(path)):
             problem = "occupied"
     except (OSError, DataDirError):
-        problem = "permission"
+        problem = "unreadable"
     if mount.read_only:
         problem = "readonly"
     elif files.exists(f"{path}/{METADATA}/{RESTORE_MARKER}"):

@@ -3,7 +3,6 @@
 import contextlib
 import html
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -16,6 +15,8 @@ from tests.support.waiting import until
 
 WITHOUT_LOW_PORTS = ("setpriv", "--bounding-set=-net_bind_service")
 """Like another user, root then can't open port 80, but can still read the source tree."""
+WITHOUT_ACCESS_TO_ALL = ("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+"""Like another user, root then depends on the modes of folders that it does not own."""
 
 
 class Host:
@@ -58,6 +59,17 @@ class Host:
             until(lambda: re.search("is ready|failed to start", text()), process=process, log=text)
             assert "<Error>" in self.curl(3900, "/"), text()
             yield
+
+    @contextlib.contextmanager
+    def wizard_without_root(self):
+        """Provide a function that chooses "Another folder", and returns the resulting page."""
+        command, text = (*PROGRAM, "appliance", "-d", self.folder / "box"), self.log.read_text
+        with self._running(*WITHOUT_ACCESS_TO_ALL, *command, log=self.log) as process:
+            until(lambda: "Setup code" in text(), process=process, log=text)
+            code = re.search(r"Setup code: (\S+)", text())[1]
+            self.curl(3903, "/setup/claim", "--data", f"code={code}&password=seven+green+lanterns")
+            form = ("/setup/storage", "--data", "place=other&alone=yes", "--data-urlencode")
+            yield lambda folder: self.curl(3903, *form, f"folder={folder}")
 
     def _set_up(self, code):
         for page, fields in (
@@ -108,22 +120,26 @@ def test_root_keeps_a_free_port_80_and_starts_without_it_if_it_is_taken_later(ho
 
 def test_the_advice_for_a_forbidden_folder_works_for_whoever_runs_the_box(host):
     disk = host.folder / "My Disk; it's $HOME"
-    disk.mkdir()
+    disk.mkdir(0o750)
     shutil.chown(disk, "nobody")
-    like_a_user = ("setpriv", "--bounding-set=-dac_override")
-    command, text = (*PROGRAM, "appliance", "-d", host.folder / "box"), host.log.read_text
-    choice = ("--data", "place=other&alone=yes", "--data-urlencode", f"folder={disk}")
-    with host._running(*like_a_user, *command, log=host.log) as process:
-        until(lambda: "Setup code" in text(), process=process, log=text)
-        code = re.search(r"Setup code: (\S+)", text())[1]
-        host.curl(3903, "/setup/claim", "--data", f"code={code}&password=seven+green+lanterns")
-        page = host.curl(3903, "/setup/storage", *choice)
-        advice = html.unescape(re.search("run: sudo ([^<]+)<", page)[1])
-        assert shlex.split(advice)[-1] == str(disk)
-        subprocess.run(advice, shell=True, check=True)
-        host.curl(3903, "/setup/storage", *choice)
-        assert "<Error>" in host.curl(3900, "/"), text()
+    with host.wizard_without_root() as choose:
+        advice = html.unescape(re.search("run: (sudo [^<]+)<", choose(disk))[1])
+        subprocess.run(advice.replace("sudo ", ""), shell=True, check=True, cwd=host.folder)
+        assert disk.stat().st_mode & 0o777 == 0o750
+        choose(disk)
+        assert "<Error>" in host.curl(3900, "/"), host.log.read_text()
     assert str(disk) in (host.folder / "box/garage.toml").read_text()
+
+
+def test_no_command_is_advised_for_a_folder_that_may_hold_private_files(host):
+    private = host.folder / "private"
+    private.mkdir(0o700)
+    (private / "diary").mkdir()
+    shutil.chown(private, "nobody")
+    with host.wizard_without_root() as choose:
+        for folder in (private, private / "diary", private / "new"):
+            page = choose(folder)
+            assert "read this folder, or a folder above it" in page and "sudo" not in page
 
 
 def test_the_log_names_the_variables_that_a_box_ignores(host):

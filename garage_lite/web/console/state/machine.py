@@ -41,8 +41,8 @@ class DataLocation:
     """The id of the node whose data is already stored there, or ""."""
     problem: str = ""
     """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
-    key: "readonly", "permission", "small", "occupied", "missing", "broken", "restoring",
-    "replaced" or "unfinished_copy"."""
+    key: "readonly", "permission", "unreadable", "small", "occupied", "missing", "broken",
+    "restoring", "replaced" or "unfinished_copy"."""
     device: str = ""
     """The disk's name under /dev, such as sda, or "" if it is unknown."""
     speed: int = 0

@@ -103,10 +103,12 @@ async def choose(ctx: RequestContext) -> web.StreamResponse:
 def problem_text(ctx: RequestContext, problem: str, path: str) -> str:
     """Explain why a folder can't be used. The result is not HTML-escaped.
 
-    Only the package has the user `garage-lite`, so the remedy names whoever runs this process.
+    Only the package has the user `garage-lite`, so the remedy names whoever runs this process. It
+    leaves the folder's mode as it is.
     """
-    command = shlex.join(["sudo", "install", "-d", "-o", str(os.geteuid()), path])
-    return ctx.t(f"storage.{problem}", command=command)
+    user, folder = os.geteuid(), shlex.quote(path)
+    command = f"sudo mkdir -p {folder} && sudo chown {user} {folder}"
+    return ctx.t(f"storage.{problem}", command=command, user=str(user))
 
 
 def disk_notices(ctx: RequestContext) -> str:
