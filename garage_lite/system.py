@@ -134,6 +134,10 @@ def environment() -> Mapping[str, str]:
     return os.environ
 
 
+def user_id() -> int:
+    return os.geteuid()
+
+
 def is_journal(environ: Mapping[str, str], descriptor: int = 2) -> bool:
     """Return whether journald reads a descriptor. A child with another stderr also inherits the
     variable, so that alone proves nothing."""

@@ -19,6 +19,7 @@ from garage_lite.core.net.rpc.identity import PUBLIC_NAME, read_node_id
 from garage_lite.core.ports import Clock, Entropy, File, Files, OpenMode
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.privileged.protocol import attached_volume
+from garage_lite.services.backup.host import nearest_existing
 from garage_lite.web.console.state.machine import DataLocation
 
 FREE_BYTES_MIN: Final = 2 * GIB
@@ -120,24 +121,17 @@ def _measure_write_speed(file: File, content: bytes, clock: Clock) -> int:
     return (number + 1) * len(content) * 1_000_000 // max(1, taken)
 
 
-def _nearest_existing(files: Files, path: str) -> str:
-    """Return `path`, or the closest folder above it that this process can see."""
-    while not files.exists(path) and path not in ("", "/"):
-        path = path.rpartition("/")[0] or "/"
-    return path
-
-
 def _can_list(files: Files, path: str) -> bool:
     """Return whether this process can list `path`, or the folder in which it would be created."""
     try:
-        files.names(_nearest_existing(files, path))
+        files.names(nearest_existing(files, path))
     except OSError:
         return False
     return True
 
 
 def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
-    here = _nearest_existing(files, path)
+    here = nearest_existing(files, path)
     kind = "disk"
     if mount.device.startswith("mmcblk"):
         kind = "sd"

@@ -91,7 +91,7 @@ from garage_lite.server.restarts import restart_when_writable, until_joining
 from garage_lite.server.smart import why_unwatched
 from garage_lite.server.volumes import protect, require_metadata, secret_paths
 from garage_lite.services.backup.host import Host
-from garage_lite.system import SystemClock, SystemEntropy, environment, systemd_notifier
+from garage_lite.system import SystemClock, SystemEntropy, environment, systemd_notifier, user_id
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
@@ -256,6 +256,7 @@ class Appliance:
         """`restart` shuts the process down with a status that makes systemd start it again."""
         self.failure, self.is_damaged = "", False
         self.hostname, self.alerts = socket.gethostname(), alerts
+        self.user_id = user_id()
         self._options, self._console_listeners, self._notifier = (
             options,
             console_listeners,

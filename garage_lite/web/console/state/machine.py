@@ -349,4 +349,9 @@ class Machine(Protocol):
     def hostname(self) -> str: ...
 
     @property
+    def user_id(self) -> int:
+        """The user that runs the program."""
+        ...
+
+    @property
     def s3_port(self) -> int: ...

@@ -11,7 +11,6 @@ form of earlier versions does.
 
 from __future__ import annotations
 
-import os
 import shlex
 from collections.abc import Mapping
 from html import escape
@@ -106,7 +105,7 @@ def problem_text(ctx: RequestContext, problem: str, path: str) -> str:
     Only the package has the user `garage-lite`, so the remedy names whoever runs this process. It
     leaves the folder's mode as it is.
     """
-    user, folder = os.geteuid(), shlex.quote(path)
+    user, folder = ctx.machine.user_id, shlex.quote(path)
     command = f"sudo mkdir -p {folder} && sudo chown {user} {folder}"
     return ctx.t(f"storage.{problem}", command=command, user=str(user))
 
