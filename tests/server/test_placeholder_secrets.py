@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import re
 import subprocess
 from urllib.request import urlopen
 
@@ -159,15 +158,20 @@ def test_an_imported_key_and_a_new_passphrase_are_refused(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "line", ['secret = "$APP_SECRET"', 'secret = "$NAME"', 'secret_env = "UNEXPANDED"']
+    ("line", "message"),
+    [
+        ('secret = "$APP_SECRET"', "users.app: the secret is a placeholder"),
+        ('secret_env = "UNEXPANDED"', "users.app: the secret is a placeholder"),
+        ('secret = "$NAME"', "users.app: The secret key is a placeholder"),
+    ],
 )
-def test_provisioning_creates_nothing_with_a_placeholder(tmp_path, line):
+def test_provisioning_creates_nothing_with_a_placeholder(tmp_path, line, message):
     file = tmp_path / "users.toml"
     file.write_text(f"[buckets.photos]\n[users.app]\n{line}\n")
     with NodeProcess(tmp_path).running() as node:
         pass
     done = run(node, "server", GARAGE_LITE_PROVISION_FILE=str(file), UNEXPANDED=FROM_A_GUIDE)
-    assert done.returncode == 1 and re.search("users.app: .* is a placeholder", done.stderr)
+    assert done.returncode == 1 and message in done.stderr
     with node.running(lay_out=False):
         assert node.asked("ListKeys") == node.asked("ListBuckets") == []
 
