@@ -87,8 +87,9 @@ def probe_location(files: Files, path: str, entropy: Entropy, clock: Clock) -> D
         make_directory_durably(files, path)
         speed = write_and_read(files, path, entropy.token(_PROBE_BYTES), clock)
     except PermissionError:
-        # The advice for "permission" gives the folder away, so it must be known to be unused.
-        return replace(place, problem="permission" if _can_list(files, path) else "unreadable")
+        # The advice for "permission" changes the folder's owner, so it must hold nobody's files.
+        is_unused = _is_empty_or_missing(files, path)
+        return replace(place, problem="permission" if is_unused else "no_access")
     except OSError:
         return replace(place, problem="readonly")
     return replace(place, problem="broken") if speed is None else replace(place, speed=speed)
@@ -121,13 +122,20 @@ def _measure_write_speed(file: File, content: bytes, clock: Clock) -> int:
     return (number + 1) * len(content) * 1_000_000 // max(1, taken)
 
 
-def _can_list(files: Files, path: str) -> bool:
-    """Return whether this process can list `path`, or the folder in which it would be created."""
+def _is_empty_or_missing(files: Files, path: str) -> bool:
+    """Return whether a listing proves that a folder is empty, or that it does not exist.
+
+    `files.exists` is no proof, because it is also false below a folder that this user can't enter.
+    """
+    visible = nearest_existing(files, path)
     try:
-        files.names(nearest_existing(files, path))
+        names = [name.removesuffix("/") for name in files.names(visible)]
     except OSError:
         return False
-    return True
+    next_name = path.removeprefix(visible).lstrip("/").partition("/")[0]
+    if next_name:
+        return next_name not in names
+    return all(map(is_system_entry, names))
 
 
 def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
@@ -146,7 +154,7 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
         if not holds and files.exists(path) and _has_other_files(files.names(path)):
             problem = "occupied"
     except (OSError, DataDirError):
-        problem = "unreadable"
+        problem = "no_access"
     if mount.read_only:
         problem = "readonly"
     elif files.exists(f"{path}/{METADATA}/{RESTORE_MARKER}"):

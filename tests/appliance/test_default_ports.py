@@ -121,6 +121,7 @@ def test_root_keeps_a_free_port_80_and_starts_without_it_if_it_is_taken_later(ho
 def test_the_advice_for_a_forbidden_folder_works_for_whoever_runs_the_box(host):
     disk = host.folder / "My Disk; it's $HOME"
     disk.mkdir(0o750)
+    (disk / "lost+found").mkdir()
     shutil.chown(disk, "nobody")
     with host.wizard_without_root() as choose:
         advice = html.unescape(re.search("run: (sudo [^<]+)<", choose(disk))[1])
@@ -131,15 +132,20 @@ def test_the_advice_for_a_forbidden_folder_works_for_whoever_runs_the_box(host):
     assert str(disk) in (host.folder / "box/garage.toml").read_text()
 
 
-def test_no_command_is_advised_for_a_folder_that_may_hold_private_files(host):
-    private = host.folder / "private"
-    private.mkdir(0o700)
-    (private / "diary").mkdir()
-    shutil.chown(private, "nobody")
+def test_no_command_is_advised_for_a_folder_that_may_hold_files(host):
+    top = host.folder / "others"
+    for file in ("private/diary/a", "srv/data/a", "node/a", "node/meta/node_key.pub", "shut/in/a"):
+        (top / file).parent.mkdir(parents=True, exist_ok=True)
+        (top / file).write_bytes(b"x" * 32)
+    subprocess.run(["chmod", "-R", "u=rwX,go=rX", top], check=True)
+    (top / "private").chmod(0o700)
+    (top / "shut").chmod(0o744)  # It can be listed, but not entered.
+    subprocess.run(["chown", "-R", "nobody", top], check=True)
     with host.wizard_without_root() as choose:
-        for folder in (private, private / "diary", private / "new"):
-            page = choose(folder)
-            assert "read this folder, or a folder above it" in page and "sudo" not in page
+        for folder in ("private", "private/diary", "private/new", "srv", "node", "shut/in"):
+            page = choose(top / folder)
+            assert "and it may hold files" in page and "sudo" not in page, folder
+        assert "sudo mkdir" in choose(top / "srv/new/storage")
 
 
 def test_the_log_names_the_variables_that_a_box_ignores(host):

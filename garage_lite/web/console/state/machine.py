@@ -41,7 +41,7 @@ class DataLocation:
     """The id of the node whose data is already stored there, or ""."""
     problem: str = ""
     """Why the location cannot be used, or "" if it can. The value is the suffix of a translation
-    key: "readonly", "permission", "unreadable", "small", "occupied", "missing", "broken",
+    key: "readonly", "permission", "no_access", "small", "occupied", "missing", "broken",
     "restoring", "replaced" or "unfinished_copy"."""
     device: str = ""
     """The disk's name under /dev, such as sda, or "" if it is unknown."""
