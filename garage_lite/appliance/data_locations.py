@@ -138,15 +138,30 @@ def _is_empty_or_missing(files: Files, path: str) -> bool:
     return all(map(is_system_entry, names))
 
 
-def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
-    here = nearest_existing(files, path)
-    kind = "disk"
+def _kind(files: Files, mount: Mount) -> str:
     if mount.device.startswith("mmcblk"):
-        kind = "sd"
-    elif mount.path == "/":
-        kind = "system"
-    elif is_removable(files, mount.device):
-        kind = "usb"
+        return "sd"
+    if mount.path == "/":
+        return "system"
+    return "usb" if is_removable(files, mount.device) else "disk"
+
+
+def _marked_problem(files: Files, path: str) -> str:
+    """Return the problem that a marker of a restore or of a disk's replacement names, or ""."""
+    for marker, problem in (
+        (RESTORE_MARKER, "restoring"),
+        (MOVED_NAME, "replaced"),
+        (UNFINISHED_NAME, "unfinished_copy"),
+    ):
+        if files.exists(f"{path}/{METADATA}/{marker}"):
+            return problem
+    return ""
+
+
+def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
+    """Of several problems, a read-only disk counts first, then a marker, then the folder's content
+    or access, and last the free space."""
+    here, kind = nearest_existing(files, path), _kind(files, mount)
     problem, holds, free, total = "", "", 0, 0
     try:
         free, total = files.free_bytes(here), files.total_bytes(here)
@@ -157,12 +172,8 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
         problem = "no_access"
     if mount.read_only:
         problem = "readonly"
-    elif files.exists(f"{path}/{METADATA}/{RESTORE_MARKER}"):
-        problem, holds = "restoring", ""
-    elif files.exists(f"{path}/{METADATA}/{MOVED_NAME}"):
-        problem, holds = "replaced", ""
-    elif files.exists(f"{path}/{METADATA}/{UNFINISHED_NAME}"):
-        problem, holds = "unfinished_copy", ""
+    elif marked := _marked_problem(files, path):
+        problem, holds = marked, ""  # That data is incomplete or outdated, so no node may use it.
     elif not problem and not holds and free < FREE_BYTES_MIN:
         problem = "small"
     name = model(files, mount.device)
