@@ -10,13 +10,12 @@ import sys
 import pytest
 
 from tests.cluster.machines import machines, require_namespaces
-from tests.support.process import PROGRAM
+from tests.support.process import PROGRAM, WITHOUT_ACCESS_TO_ALL
+from tests.support.tiers import ROOT
 from tests.support.waiting import until
 
 WITHOUT_LOW_PORTS = ("setpriv", "--bounding-set=-net_bind_service")
 """Like another user, root then can't open port 80, but can still read the source tree."""
-WITHOUT_ACCESS_TO_ALL = ("setpriv", "--bounding-set=-dac_override,-dac_read_search")
-"""Like another user, root then depends on the modes of folders that it does not own."""
 
 
 class Host:
@@ -28,6 +27,10 @@ class Host:
         url = f"http://127.0.0.1:{port}"
         curl = [*self.prefix, "curl", "-sL", "--noproxy", "*", *jar, "-H", f"Origin: {url}"]
         return subprocess.run([*curl, *options, url + path], capture_output=True, text=True).stdout
+
+    def command(self, *words):
+        program = (*self.prefix, *PROGRAM, "-c", self.folder / "box/garage.toml")
+        return subprocess.check_output([*program, *words], text=True)
 
     @contextlib.contextmanager
     def _running(self, *command, log):
@@ -144,8 +147,29 @@ def test_no_command_is_advised_for_a_folder_that_may_hold_files(host):
     with host.wizard_without_root() as choose:
         for folder in ("private", "private/diary", "private/new", "srv", "node", "shut/in"):
             page = choose(top / folder)
-            assert "and it may hold files" in page and "sudo" not in page, folder
+            assert "may hold files. Choose an empty or new folder elsewhere." in page, folder
+            assert "sudo" not in page, folder
         assert "sudo mkdir" in choose(top / "srv/new/storage")
+
+
+def test_the_manuals_command_lets_another_user_continue_a_box(host):
+    disk = host.folder / "disk"
+    with host.wizard_without_root() as choose:
+        choose(disk)
+        host.command("bucket", "create", "photos")
+    shutil.rmtree(host.folder / "box")
+    subprocess.run(["chown", "-R", "nobody", disk], check=True)
+    manual = (ROOT / "garage_lite/web/manual/install.md").read_text()
+    assert "holds only `meta` and `data`" in manual
+    assert sorted(path.name for path in disk.iterdir()) == ["data", "meta"]
+    with host.wizard_without_root() as choose:
+        user = re.search(r"page Installation .* the user with the id (\d+)", choose(disk))[1]
+        command = re.search("`sudo (chown [^`]+)`", manual)[1]
+        command = command.replace("ID", user).replace("FOLDER", str(disk))
+        subprocess.run(command.split(), check=True)
+        assert "Continue as the box that used this disk" in choose(disk)
+        host.curl(3903, "/setup/cluster", "--data", "cluster=new")
+        assert "photos" in host.command("bucket", "list")
 
 
 def test_the_log_names_the_variables_that_a_box_ignores(host):

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import shutil
+
 from playwright.sync_api import Browser, Locator, expect
 
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import NARROW, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.files_page import from_header_menu
 from tests.e2e.wizard_pages import ICON, box, finish, log_in, open_options, see
+from tests.support.process import WITHOUT_ACCESS_TO_ALL
+from tests.support.requirements import require_root
 
 __all__ = ["box"]
 
@@ -217,3 +221,21 @@ def test_a_website_from_the_first_bucket_to_its_visitor(browser: Browser, box: A
             page.get_by_role("link", name=f"http://garage.local:{box.web_port}").click()
         expect(visit.value.get_by_role("heading", name="Our garden")).to_be_visible()
         expect(page.get_by_role("heading", level=1)).to_have_text("website")
+
+
+def test_an_advised_command_keeps_the_spaces_of_its_folder(browser: Browser, tmp_path) -> None:
+    require_root("give a folder away")
+    box, folder = Appliance(tmp_path), tmp_path / "two  spaces"
+    box.program = (*WITHOUT_ACCESS_TO_ALL, *box.program)
+    folder.mkdir(0o755)
+    shutil.chown(folder, "nobody")
+    with box.running(lay_out=False), opened(browser) as (page, watched):
+        watched.tolerated = [ICON, "400 (Bad Request)"]
+        page.goto(f"{box.url}/#c={box.setup_code()}")
+        page.get_by_label("New password", exact=True).fill(PASSWORD)
+        page.get_by_role("button", name="Start").click()
+        page.get_by_role("radio", name="Another folder").check()
+        page.get_by_label("Folder", exact=True).fill(str(folder))
+        page.get_by_role("button", name="Next").click()
+        expect(page.get_by_role("alert")).to_contain_text("sudo chown")
+        assert page.get_by_role("alert").inner_text().count(f"'{folder}'") == 2

@@ -18,6 +18,7 @@ DOCUMENTS = [
     for path in sorted(ROOT.glob(pattern))
 ]
 NAMED_IN_MESSAGES = {
+    "manual's page Installation": "install#start-the-wizard",
     '"File systems" in the manual': "durability#file-systems",
     '"After a restore" in the mirror manual': "mirror#after-a-restore",
     "the manual's Recovery page": "recovery#a-single-node-lost-its-metadata",

@@ -27,6 +27,9 @@ from typing import Any, Self
 from tests.support.sigv4 import Client, Signer
 from tests.support.waiting import until
 
+WITHOUT_ACCESS_TO_ALL = ("setpriv", "--bounding-set=-dac_override,-dac_read_search")
+"""Like another user, root then depends on the modes of folders that it does not own."""
+
 PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m garage_lite"))
 """The command under test.
 

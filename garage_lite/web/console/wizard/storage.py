@@ -147,9 +147,11 @@ async def show(
     before = picked or drafts.get("path") or drafts.get("previous") or default_place(places, found)
     found = disks.with_erasing(found or [])
     share = drafts.get("share", str(DEFAULT_PERCENT))
+    # A command in the message would name another folder if the browser collapsed its spaces.
+    refusal = notice(wrong, "bad", ' class="keep-spaces"') if wrong else ""
     body = (
         f'<p>{escape(t("storage.intro"))} <a href="{backup_choice.PATH}">'
-        f"{escape(t('restore.link'))}</a></p>{notice(wrong, 'bad') if wrong else ''}"
+        f"{escape(t('restore.link'))}</a></p>{refusal}"
         f"{old_data.offer(ctx)}"
         '<form class="card stack wide" method="post" action="/setup/storage">'
         f"{place_choices(ctx, places, found, before, holds_backup=holds_backup)}"
