@@ -9,6 +9,8 @@ from garage_lite.updates.manifest import version_key
 PINNED = Path(__file__).resolve().parent / "pinned"
 RELEASES = sorted(path.name for path in PINNED.glob("*") if path.is_dir())
 """The commits that are pinned."""
+PREVIOUS_RELEASE = "d64b92f2"
+"""The only release whose program runs beside this tree's, or after it."""
 BACKUP_FOLDER = "released-backup"
 FORMAT_1_RELEASE = "1225d80"
 """The only release with data format 1. All others have format 2."""

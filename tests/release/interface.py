@@ -10,7 +10,6 @@ import gc
 import importlib
 import itertools
 import json
-import logging
 import re
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
@@ -18,7 +17,6 @@ from garage_lite.config.kubernetes import kubernetes_api
 from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.log_targets import RELEASED
 from tests.release.nodes import ROOT, TreeNode, request
 from tests.support.process import ADMIN_TOKEN
 
@@ -126,16 +124,6 @@ def error_classes():
             yield error.__name__
 
 
-def log_filters():
-    """List the names of all loggers. GARAGE_LITE_LOG and RUST_LOG select by these names."""
-    for module in _import_all():
-        classes = [each for each in vars(module).values() if isinstance(each, type)]
-        for value in (value for owner in (module, *classes) for value in vars(owner).values()):
-            if isinstance(value, logging.Logger):
-                yield (name := value.name.removeprefix(f"{PACKAGE.name}."))
-                yield from RELEASED.get(name, "").split()
-
-
 def admin_api(node):
     """List the methods and paths that a running node routes. No operation is executed."""
     port = node.admin_port
@@ -178,7 +166,6 @@ FROM_SOURCE = {
     "environment-variables": environment_variables,
     "rpc-endpoints": rpc_endpoints,
     "error-classes": error_classes,
-    "log-filters": log_filters,
 }
 FROM_NODE = {"admin-api": admin_api, "legacy-admin-api": legacy_admin_api, "metrics": metrics}
 

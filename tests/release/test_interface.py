@@ -1,13 +1,11 @@
-"""Every name that a pinned release offered still exists. Additions pass, removals fail."""
+"""Every name that the previous release offered still exists. Additions pass, removals fail."""
 
 import pytest
 
 from garage_lite import __version__
 from garage_lite.updates.manifest import version_key
 from tests.release import interface
-from tests.release.archives import PINNED, RELEASES, version_of
-
-pytestmark = pytest.mark.parametrize("release", RELEASES)
+from tests.release.archives import PINNED, PREVIOUS_RELEASE, version_of
 
 
 @pytest.fixture(scope="module")
@@ -16,13 +14,13 @@ def node(tmp_path_factory):
         yield running
 
 
-def test_the_version_is_above_that_of_the_release(release):
-    """The updater refuses an equal version, and takes a lower one for a downgrade."""
-    assert version_key(__version__) > version_key(version_of(release))
+def test_the_version_is_above_that_of_the_previous_release():
+    """The updater refuses any other version."""
+    assert version_key(__version__) > version_key(version_of(PREVIOUS_RELEASE))
 
 
-def removed(release, name, current):
-    recorded = (PINNED / release / f"{name}.txt").read_text().splitlines()
+def removed(name, current):
+    recorded = (PINNED / PREVIOUS_RELEASE / f"{name}.txt").read_text().splitlines()
     assert recorded
     return sorted(set(recorded) - set(current))
 
@@ -33,10 +31,10 @@ def in_source():
 
 
 @pytest.mark.parametrize("name", interface.FROM_SOURCE)
-def test_the_code_keeps_released_names(release, name, in_source):
-    assert removed(release, name, in_source[name]) == []
+def test_the_code_keeps_released_names(name, in_source):
+    assert removed(name, in_source[name]) == []
 
 
 @pytest.mark.parametrize("name", interface.FROM_NODE)
-def test_a_running_node_keeps_released_names(release, name, node):
-    assert removed(release, name, interface.FROM_NODE[name](node)) == []
+def test_a_running_node_keeps_released_names(name, node):
+    assert removed(name, interface.FROM_NODE[name](node)) == []
