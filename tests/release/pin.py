@@ -8,7 +8,8 @@ the tests pick up. Never edit or regenerate the files of a published release. Th
 the table in docs/formats.md, and the release before it to `_BETWEEN` in tests/support/tiers.py.
 
 Name only the archives that hold what the release newly stores, because each one adds to the size of
-the repository and to the time of the tests. Without names, all archives are written.
+the repository and to the time of the tests. Without names, all archives are written. A later run
+can add an archive that the release lacks.
 
     version.txt                      the version that it reports
     other *.txt                      the interface, one name per line (see interface.py)
@@ -23,6 +24,10 @@ the repository and to the time of the tests. Without names, all archives are wri
     outdated.tar.xz, .json           an outdated node, and one that went on without it (the same)
     tombstones.tar.xz, .json         a cluster with marked tombstones (see tombstones.py)
     drive.tar.xz, .json              a mass-change alert, and unfinished saves (see drive.py)
+    histories.tar.xz, .json          renames, authors, and interrupted jobs (see histories.py)
+    rejoined.tar.xz, .json           a cluster with a node that joined again (see set_aside.py)
+    retiring.tar.xz, .json           a retiring node with its copy, and its successor (the same)
+    alone.tar.xz, .json              such a node that went on without its successor (the same)
 
 single.tar.xz also holds a backup of its node.
 
@@ -44,14 +49,16 @@ from tests.release import (
     absence,
     backups,
     drive,
+    histories,
     household,
     interface,
     removals,
+    set_aside,
     tombstones,
     unfinished,
 )
 from tests.release.answers import changed_answers
-from tests.release.archives import BACKUP_FOLDER, PINNED, pack
+from tests.release.archives import BACKUP_FOLDER, PINNED, pack, releases_with
 from tests.release.dataset import AFTER_SNAPSHOT
 from tests.release.features import remote_server
 from tests.release.nodes import ROOT, TreeNode, WizardNode, post_form, program
@@ -71,6 +78,10 @@ WRITERS = {
     "outdated": removals.write_outdated,
     "tombstones": tombstones.write_tombstones,
     "drive": drive.write_drive,
+    "histories": histories.write_histories,
+    "rejoined": set_aside.write_rejoined,
+    "retiring": set_aside.write_retiring,
+    "alone": set_aside.write_alone,
 }
 """Each fills a directory, and returns the entries to archive and their manifest."""
 ARCHIVES = ("single", "cluster", *WRITERS)
@@ -204,9 +215,10 @@ def write_release(commit, archives):
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8g", "tmpfs", SCRATCH], check=True)
     target = PINNED / commit
-    target.mkdir(parents=True)
-    (target / "version.txt").write_text(f"{__version__}\n")
-    write_interface(target)
+    if not target.exists():
+        target.mkdir()
+        (target / "version.txt").write_text(f"{__version__}\n")
+        write_interface(target)
     for name in archives:
         if name == "single":
             write_single(target)
@@ -221,10 +233,11 @@ def main(commit, *archives):
         sys.exit(f"unknown archive {unknown[0]}: choose from {', '.join(ARCHIVES)}")
     if subprocess.call(["git", "diff", "--quiet", commit, "--", "garage_lite"], cwd=ROOT):
         sys.exit(f"garage_lite/ differs from {commit}: check that commit out first")
-    if (PINNED / commit).exists():
-        sys.exit(f"{commit} is already pinned")
+    archives = archives or ARCHIVES
+    if pinned := [name for name in archives if commit in releases_with(name)]:
+        sys.exit(f"{commit} has the archive {pinned[0]} already")
     unshare = ["unshare", "--map-root-user", "--mount", "--net", "--uts"]
-    call = f"write_release({commit!r}, {archives or ARCHIVES!r})"
+    call = f"write_release({commit!r}, {archives!r})"
     script = f"from {__spec__.name} import write_release; {call}"
     sys.exit(subprocess.call([*unshare, sys.executable, "-c", script], cwd=ROOT))
 

@@ -71,9 +71,9 @@ class SmallCluster:
 
 
 @contextlib.contextmanager
-def new_cluster(directory: Path, subnet: int) -> Iterator[SmallCluster]:
-    """Provide three nodes that have never run. Each archive has a `subnet` of its own."""
-    addresses = [(f"127.21.{subnet}.{number + 1}", 11_901) for number in range(3)]
+def new_cluster(directory: Path, subnet: int, count: int = 3) -> Iterator[SmallCluster]:
+    """Provide nodes that have never run. Each archive has a `subnet` of its own."""
+    addresses = [(f"127.21.{subnet}.{number + 1}", 11_901) for number in range(count)]
     nodes = [friend_node(directory / f"node{n}", at, copies=3) for n, at in enumerate(addresses)]
     cluster = ProcessCluster(nodes)
     try:
