@@ -22,7 +22,7 @@ This module defines only the version and the feature list.
     cli/           the command-line interface
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 FEATURES = ("consul-discovery", "journald", "k2v", "kubernetes-discovery", "metrics", "syslog")
 """The optional features that this build has, under Garage's names for them."""

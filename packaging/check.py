@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Run one of the checks of built programs, packages and images in packaging/checks/.
 
-python3 packaging/check.py installtest dist/garage-lite_0.6.0_amd64.deb
+python3 packaging/check.py installtest dist/garage-lite_0.7.0_amd64.deb
 python3 packaging/check.py installtest --help
 """
 

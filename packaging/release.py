@@ -7,7 +7,7 @@
     python3 packaging/release.py make --key release.key --gpg-key ID --url URL --maintainer WHO
     python3 packaging/release.py renew dist/release --key release.key --gpg-key ID
     python3 packaging/release.py watch URL
-    python3 packaging/release.py sign --key release.key dist/garage-lite-0.6.0-amd64
+    python3 packaging/release.py sign --key release.key dist/garage-lite-0.7.0-amd64
 
 `make` is `build` and `sign-release` in one. Only building needs root. It runs the self-test of each
 program. github.py calls this module to publish on GitHub.

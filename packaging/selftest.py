@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prove that a frozen binary is whole: start it and use it as a stranger would.
 
-    python3 packaging/selftest.py dist/garage-lite-0.6.0-amd64
+    python3 packaging/selftest.py dist/garage-lite-0.7.0-amd64
 
 `boardtest.py` runs it on an emulated ARM board. That is slow: SELFTEST_PATIENCE says how many times
 as long everything may take.

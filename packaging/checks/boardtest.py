@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Test an ARM program on an emulated board with Debian's ARM kernel and 1 GiB of memory.
 
-    python3 packaging/check.py boardtest arm64 dist/garage-lite-0.6.0-arm64
+    python3 packaging/check.py boardtest arm64 dist/garage-lite-0.7.0-arm64
 
 `selftest.py` runs on the board beside the program. The board is QEMU's generic machine, so its
 speed says nothing about real hardware. Run it as root.

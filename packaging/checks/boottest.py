@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Test that an image comes back by itself after power cuts, a bad kernel, a hang and damage.
 
-    python3 packaging/check.py boottest dist/garage-lite-0.6.0-amd64.img.xz
+    python3 packaging/check.py boottest dist/garage-lite-0.7.0-amd64.img.xz
 
 The image starts in QEMU with a second card of the same image attached, is set up, and stores
 objects. Then come the steps below. After each fault, the box must serve those objects again.

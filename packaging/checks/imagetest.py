@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Test that an image boots, can be set up, and keeps its objects.
 
-    python3 packaging/check.py imagetest dist/garage-lite-0.6.0-amd64.img.xz
+    python3 packaging/check.py imagetest dist/garage-lite-0.7.0-amd64.img.xz
 
 The image is written to a larger disk and booted in QEMU. The test then acts as the user: it puts
 settings on the card, reads the setup code from the screen, completes the wizard, stores objects on

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Test installing, running, backing up, upgrading and removing the Debian package.
 
-    python3 packaging/check.py installtest dist/garage-lite_0.6.0_amd64.deb
-    python3 packaging/check.py installtest --key release.key dist/garage-lite_0.6.0_amd64.deb
+    python3 packaging/check.py installtest dist/garage-lite_0.7.0_amd64.deb
+    python3 packaging/check.py installtest --key release.key dist/garage-lite_0.7.0_amd64.deb
 
 The second form also tests updates through the console. The package must have been built with that
 key's public half. Each Debian release is tested in a new systemd-nspawn container with its own

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Check that a build is reproducible.
 
-    python3 packaging/check.py repeattest dist/garage-lite_0.6.0_amd64.deb
+    python3 packaging/check.py repeattest dist/garage-lite_0.7.0_amd64.deb
 
 This clones the last commit into a temporary folder, builds there, and compares every output with
 the files beside the product. Run it as root. The product must have been built from a committed

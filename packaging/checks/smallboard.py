@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 """Run a program as a small board would: 160 MiB of memory, and a quarter of one core.
 
-    python3 packaging/check.py smallboard dist/garage-lite-0.6.0-amd64 server
+    python3 packaging/check.py smallboard dist/garage-lite-0.7.0-amd64 server
 
 The memory limit includes the program's page cache. This needs root and cgroups v1 or v2. Tests can
 run such a program instead of the source tree (see tests/support/process.py):
 
-    TESTED_PROGRAM="python3 $PWD/packaging/check.py smallboard $PWD/dist/garage-lite-0.6.0-amd64" \\
+    TESTED_PROGRAM="python3 $PWD/packaging/check.py smallboard $PWD/dist/garage-lite-0.7.0-amd64" \\
         .venv/bin/pytest tests/clients tests/durability --ignore-glob "*/test_full_*"
 
 One of the ignored tests keeps its disk in memory, which would count against the limit. The other

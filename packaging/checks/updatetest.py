@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Test a rolling update from one build to the next while clients use the cluster.
 
-    python3 packaging/check.py updatetest --key release.key dist/garage-lite-0.6.0-amd64
+    python3 packaging/check.py updatetest --key release.key dist/garage-lite-0.7.0-amd64
 
 The program must have been built with the key's public half. This builds and signs the next version
 from a clone of the last commit, then runs tests/updates/test_rolling.py with both. Run it as root.

@@ -35,7 +35,7 @@ PROGRAM = shlex.split(os.environ.get("TESTED_PROGRAM", f"{sys.executable} -m gar
 
 Set TESTED_PROGRAM to test a frozen build, or to run with the limits of a small board:
 
-    python3 packaging/check.py smallboard dist/garage-lite-0.6.0-amd64
+    python3 packaging/check.py smallboard dist/garage-lite-0.7.0-amd64
 """
 REGION = "garage"
 CLIENT_PATH = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
