@@ -1,4 +1,4 @@
-"""Every name that the previous release offered still exists. Additions pass, removals fail."""
+"""Every name that the previous release offered still exists. A removal must be declared."""
 
 import pytest
 
@@ -6,6 +6,9 @@ from garage_lite import __version__
 from garage_lite.updates.manifest import version_key
 from tests.release import interface
 from tests.release.archives import PINNED, PREVIOUS_RELEASE, version_of
+
+REMOVED: dict[str, set[str]] = {}
+"""The names that go on purpose, by list. Those that users see have a step in the changelog."""
 
 
 @pytest.fixture(scope="module")
@@ -22,7 +25,7 @@ def test_the_version_is_above_that_of_the_previous_release():
 def removed(name, current):
     recorded = (PINNED / PREVIOUS_RELEASE / f"{name}.txt").read_text().splitlines()
     assert recorded
-    return sorted(set(recorded) - set(current))
+    return sorted(set(recorded) - set(current) - REMOVED.get(name, set()))
 
 
 @pytest.fixture(scope="module")
