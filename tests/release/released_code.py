@@ -8,7 +8,7 @@ import tarfile
 
 import pytest
 
-from tests.release.archives import RELEASES, extract
+from tests.release.archives import PREVIOUS_RELEASE, extract
 from tests.release.nodes import ROOT
 from tests.support.requirements import require_programs, unavailable
 
@@ -37,6 +37,7 @@ def shared_tree(commit, tmp_path_factory):
     return directory / commit
 
 
-@pytest.fixture(params=RELEASES)
-def released_tree(request, tmp_path_factory):
-    return shared_tree(request.param, tmp_path_factory)
+@pytest.fixture(scope="session")
+def released_tree(tmp_path_factory):
+    """The package of the previous release, the only one that runs beside this tree or after it."""
+    return shared_tree(PREVIOUS_RELEASE, tmp_path_factory)
