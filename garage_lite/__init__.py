@@ -5,7 +5,6 @@ This module defines only the version and the feature list.
     __main__       entry point of the `garage-lite` command
     node           composition root: builds, starts and stops a node's components
     logs           log formats and levels
-    log_targets    the log targets of earlier releases
     console_files  the names of the console's files
     system         the machine's clocks, randomness and memory
     systemd        status notification, watchdog and socket activation

@@ -10,9 +10,8 @@ These environment variables control the output:
     GARAGE_LITE_LOG, RUST_LOG     levels, such as "debug" or "info,core.cluster=debug"
     NO_COLOR=1                    no colours, even on a terminal
 
-GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are module names without the package prefix,
-or the targets of earlier releases (log_targets.py). The Rust spelling, garage_lite::core::cluster,
-is also accepted.
+GARAGE_LITE_LOG takes precedence over RUST_LOG. Targets are module names without the package prefix.
+The Rust spelling, garage_lite::core::cluster, is also accepted.
 
 If stderr is the journal, a warning or an error has its priority prefix in every format. journald
 removes the prefix.
@@ -32,8 +31,6 @@ from contextlib import nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final, TextIO
-
-from garage_lite.log_targets import RELEASED
 
 PACKAGE: Final = "garage_lite"
 SYSLOG: Final = "/dev/log"
@@ -113,22 +110,7 @@ def levels(environ: Mapping[str, str], default_level: str = "info") -> dict[str,
             found[PACKAGE] = value
         else:
             found[f"{PACKAGE}.{target.removeprefix(PACKAGE + '.')}"] = value
-    return found | _levels_by_released_target(found)
-
-
-def _levels_by_released_target(found: Mapping[str, int]) -> dict[str, int]:
-    """Return the level of each module that is matched most closely by a former target."""
-
-    def closest(target: str) -> tuple[int, int]:
-        name = f"{PACKAGE}.{target}."
-        return max((one.count("."), found[one]) for one in found if name.startswith(f"{one}."))
-
-    chosen = {}
-    for module, targets in RELEASED.items():
-        depth, level = max(map(closest, targets.split()))
-        if depth >= max(1, closest(module)[0]):
-            chosen[f"{PACKAGE}.{module}"] = level
-    return chosen
+    return found
 
 
 def handler_for(
@@ -342,7 +324,5 @@ def _json_line(event: Mapping[str, object]) -> str:
     return line if line.isprintable() else line.translate(_UNICODE_ESCAPES)
 
 
-def _event(now_us: int, level: str, module: str, message: str) -> dict[str, object]:
-    target = RELEASED.get(module, module).partition(" ")[0]
-    fields = {"timestamp": _time(now_us), "level": level, "target": target, "message": message}
-    return {**fields} if module == target else {**fields, "module": module}
+def _event(now_us: int, level: str, target: str, message: str) -> dict[str, object]:
+    return {"timestamp": _time(now_us), "level": level, "target": target, "message": message}

@@ -54,7 +54,6 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("outgoing",),
     ("updates",),
     ("privileged", "units", "systemd", "console_files"),
-    ("log_targets",),
     ("logs",),
     ("web", "config", "system"),
     ("node",),

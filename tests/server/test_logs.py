@@ -105,10 +105,6 @@ def test_an_exception_stays_on_its_line() -> None:
             {"RUST_LOG": "warn,garage_lite::web::s3=debug"},
             {"garage_lite": WARNING, "garage_lite.web.s3": DEBUG},
         ),
-        ({"RUST_LOG": "info,web.middleware=warn"}, {"garage_lite.web.http.middleware": WARNING}),
-        ({"RUST_LOG": "core.cluster=debug"}, {"garage_lite.core.net.rpc.session": DEBUG}),
-        ({"RUST_LOG": "server=warn,doors=debug"}, {"garage_lite.server.listeners": DEBUG}),
-        ({"RUST_LOG": "core.disk.waiting=debug"}, {"garage_lite.core.disk.lsm.store": DEBUG}),
         ({"GARAGE_LITE_LOG": "nonsense,=,x=y"}, {"garage_lite": INFO}),
     ],
 )
@@ -117,13 +113,15 @@ def test_levels(environ: dict[str, str], expected: dict[str, int]) -> None:
     assert {name: found[name] for name in expected} == expected
 
 
-def test_a_closer_match_of_the_module_wins_over_a_released_target():
-    assert "garage_lite.web.http.middleware" not in levels({"RUST_LOG": "web=warn,web.http=debug"})
-
-
-def test_json_keeps_the_released_target():
-    event = json.loads(JsonFormat().line(0, "INFO", "server.listeners", "listening"))
-    assert (event["target"], event["module"]) == ("doors", "server.listeners")
+def test_a_module_has_the_same_target_in_every_format():
+    event = (0, "INFO", "server.listeners", "listening")
+    assert JournaldFormat().line(*event) == "<6>server.listeners: listening"
+    assert json.loads(JsonFormat().line(*event)) == {
+        "timestamp": "1970-01-01T00:00:00.000000Z",
+        "level": "INFO",
+        "target": "server.listeners",
+        "message": "listening",
+    }
 
 
 @pytest.mark.parametrize(

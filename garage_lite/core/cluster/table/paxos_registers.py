@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
@@ -56,8 +55,6 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import View
 from garage_lite.core.tasks import TaskSet
-
-log = logging.getLogger(__name__)
 
 DECIDE_SECONDS: Final = 20.0
 """Deadline for an operation that keeps being preempted or finds no quorum."""

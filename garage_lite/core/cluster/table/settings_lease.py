@@ -23,7 +23,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Collection, Iterable, Sequence
 from itertools import zip_longest
 from typing import Any, Final
@@ -73,8 +72,6 @@ from garage_lite.core.sync.change_feed import ChangeFeed
 from garage_lite.core.table.schema import Change, Update, is_catalog
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.send_queue import URGENT
-
-log = logging.getLogger(__name__)
 
 RENEW: Final = "settings/lease"
 APPLIED: Final = "settings/applied"

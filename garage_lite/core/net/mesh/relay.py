@@ -35,7 +35,6 @@ from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES
 from garage_lite.core.wire.send_queue import BULK
 
-"""Logs nothing. It exists because released log filters may name it."""
 log = logging.getLogger(__name__)
 
 PIECE_BYTES_MAX: Final = 64 * KIB

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable
 from concurrent.futures import Executor
 from functools import partial
@@ -41,8 +40,6 @@ from garage_lite.core.wire.handshake import (
 )
 from garage_lite.core.wire.mux import PROTOCOL
 from garage_lite.core.wire.send_queue import TURN_BYTES
-
-log = logging.getLogger(__name__)
 
 HANDSHAKE_SECONDS: Final = 5.0
 CONNECT_SECONDS: Final = 10.0

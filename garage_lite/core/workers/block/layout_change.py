@@ -20,7 +20,6 @@ large queue.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator
 from typing import Final
 
@@ -39,8 +38,6 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.rebalance import walk_packs
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
-
-log = logging.getLogger(__name__)
 
 QUEUE_BLOCKS: Final = 512
 """Number of blocks queued in one record."""

@@ -8,7 +8,6 @@ read is used and the generation is incomplete.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -57,8 +56,6 @@ from garage_lite.services.backup.sources.source import (
     StoredRow,
     position_of,
 )
-
-log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 RETRY_SECONDS: Final = (1, 2, 4, 8, 16)
