@@ -306,11 +306,6 @@ class DiskJobRunner:
             self.job.is_seen = True
             await self._save(self.job)
 
-    async def wait(self) -> None:
-        """Return when no job is running."""
-        while self.job is not None and self.job.is_running:  # noqa: ASYNC110
-            await asyncio.sleep(POLL_SECONDS / 10)
-
     async def mark_old_metadata(self, folder: str) -> None:
         """Mark the metadata below a folder, if it could not be marked when it moved."""
         await self._mark(f"{folder}/{METADATA}")

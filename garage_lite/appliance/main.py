@@ -235,7 +235,6 @@ async def _serve(
         await stop.enter_async_context(in_background(appliance.remounts.run()))
         await stop.enter_async_context(in_background(appliance.old_data.run()))
         await stop.enter_async_context(appliance.disk_jobs.running())
-        await stop.enter_async_context(in_background(appliance.jobs.follow_move()))
         await stopping.wait()
         log.info("Stopping")
         notifier.stopping()

@@ -3,8 +3,6 @@
 A process starts its node only once. If the node is running, the request is therefore saved in
 a job file, and the next process runs the job before it starts the node. The file is marked when
 the job begins, so a job that crashes is reported and not repeated.
-
-An earlier release may have left the request for a move there. That becomes a disk job.
 """
 
 from __future__ import annotations
@@ -16,15 +14,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from garage_lite.appliance.data_locations import DATA
 from garage_lite.appliance.disk_job import DiskJobRunner
 from garage_lite.appliance.settings import SettingsFile, appliance_flags
 from garage_lite.config import Config, load
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
-from garage_lite.core.errors import Conflict, DataDirError, GarageLiteError
+from garage_lite.core.errors import Conflict, DataDirError
 from garage_lite.core.findings import Severity
-from garage_lite.core.records import stored
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -40,14 +36,12 @@ _DETAILS_MAX: Final = 100
 _STOP_SECONDS: Final = 1.0
 
 
-@stored("target")
 @dataclass(frozen=True, slots=True)
 class OfflineRequest:
     kind: str
+    """ "repair", or "move" in a file that was stored before moves became disk jobs."""
     state: str
     """ "requested", or "running" once the job has begun."""
-    target: str = ""
-    """Where an earlier release was asked to move the data."""
 
 
 class JobRunner:
@@ -66,7 +60,6 @@ class JobRunner:
             OfflineRequest, JobFiles(host.files, settings.path.rpartition("/")[0])
         )
         self._runner = WorkerRunner(host.clock, clock_is_sane=bool)  # Nothing is scheduled.
-        self._has_move = False
         self.running: Job | None = None
         self.job: OfflineJob | None = None
         self.uses_files = False
@@ -89,37 +82,21 @@ class JobRunner:
             self._runner.start_job(self.running)
 
     async def start_requested(self) -> None:
-        """Start the job that the previous process saved, or report that it was interrupted."""
+        """Start the repair that the previous process requested. Report any other job that it left
+        as interrupted."""
         try:
             if (saved := await self._store.read(REQUEST_NAME)) is None:
                 return
             job = OfflineJob(saved.kind)
-            if (job.kind, saved.state) == ("move", "requested"):
-                await self._request_move(job, saved.target)
-            elif saved.state == "requested":
+            if (job.kind, saved.state) == ("repair", "requested"):
                 self.start(job)
-            else:
+                return
+            # A disk job may have taken the move over, and then reports the outcome itself.
+            if job.kind == "repair" or self._disk_jobs.job is None:
                 job.state, job.results, self.job = JobState.FAILED, ["interrupted"], job
-                await self._store.remove(REQUEST_NAME)
+            await self._store.remove(REQUEST_NAME)
         except (OSError, ValueError) as error:
             log.error("%s.json can't be used: %s", REQUEST_NAME, error)
-
-    async def _request_move(self, job: OfflineJob, target: str) -> None:
-        begun = self._disk_jobs.job
-        try:
-            if begun is None or begun.plan.target != f"{target}/{DATA}":
-                await self._disk_jobs.request(await self._disk_jobs.plan("", target), force=True)
-            self._has_move = True
-        except (GarageLiteError, OSError) as error:
-            log.error("The move failed: %s", error)
-            job.state, job.failure, self.job = JobState.FAILED, str(error), job
-            await self._store.remove(REQUEST_NAME)
-
-    async def follow_move(self) -> None:
-        """Remove an earlier release's request for a move once the disk job has ended."""
-        if self._has_move:
-            await self._disk_jobs.wait()
-            await self._store.remove(REQUEST_NAME)
 
     async def stop(self) -> None:
         await self._runner.stop(_STOP_SECONDS)

@@ -1,4 +1,4 @@
-"""Tests the guards of a repair, and the job file that an earlier release may have left."""
+"""Tests the guards of a repair, and a stored request for a move."""
 
 from __future__ import annotations
 
@@ -23,28 +23,24 @@ def leave_move(box, target, state):
     return path
 
 
-async def test_a_requested_move_becomes_a_replacement_also_across_a_restart(box) -> None:
-    request, box.outcome = leave_move(box, box.new, "requested"), "running"
+@pytest.mark.parametrize("state", ["requested", "running"])
+async def test_a_stored_move_is_reported_once_as_not_done(box, state) -> None:
+    request, before = leave_move(box, box.new, state), box.paths()
     await box.repairs.start_requested()
-    await box.run(lambda: box.reports)
-    box.outcome = "finished"
+    assert (box.repairs.job.kind, box.repairs.job.results) == ("move", ["interrupted"])
+    assert box.jobs.job is None and not box.repairs.uses_files and box.paths() == before
+    assert not request.exists()
+
+
+async def test_a_move_that_a_disk_job_took_over_is_left_to_it(box) -> None:
+    request = leave_move(box, box.new, "requested")
+    await box.jobs.request(await box.jobs.plan("", str(box.new)), force=True)
     box.boot()
     await box.jobs.load()
     await box.repairs.start_requested()
     await box.run()
-    await box.repairs.follow_move()
     assert box.paths() == (f"{box.new}/meta", [f"{box.new}/data"])
     assert not request.exists() and box.repairs.job is None
-
-
-async def test_a_move_that_is_impossible_or_was_interrupted_is_reported(box, tmp_path) -> None:
-    request = leave_move(box, tmp_path / "gone", "requested")
-    await box.repairs.start_requested()
-    assert "is not a folder" in box.repairs.job.failure and not request.exists()
-    leave_move(box, box.new, "running")
-    await box.repairs.start_requested()
-    assert box.repairs.job.results == ["interrupted"] and not request.exists()
-    assert box.jobs.job is None and not box.repairs.uses_files
 
 
 async def test_no_repair_runs_while_a_disk_is_missing(box) -> None:

@@ -249,7 +249,7 @@ class OfflineJob:
     """A job that needs a stopped node."""
 
     kind: str
-    """Either "repair", or "move" for the outcome of a request that an earlier release has left."""
+    """Either "repair", or "move" for a stored request that is only reported as interrupted."""
     state: JobState = JobState.WAITING
     failure: str = ""
     results: list[str] = field(default_factory=list)
