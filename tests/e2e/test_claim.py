@@ -57,7 +57,7 @@ def test_nothing_else_is_open(box: Appliance) -> None:
         assert answer(box, "GET", path)[0] in (303, 401)
     code = box.setup_code()
     assert code == "4HJ8-2WXY", "as its owner chose while flashing the card"
-    for path in ("/setup", "/login", "/static/claim.js", "/manual/setup"):
+    for path in ("/setup", "/login", "/static/claim.js", "/manual/guide/setup"):
         status, text = answer(box, "GET", path)
         assert status in (200, 303) and code not in text
 

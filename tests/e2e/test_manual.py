@@ -249,12 +249,6 @@ def test_the_guide_leads_from_the_wizard_to_a_restored_file(browser, tmp_path):
         assert download.value.path().read_bytes() == document(LOST)
 
 
-def test_the_address_of_a_merged_page_opens_its_section(page, node):
-    page.goto(f"{node.url}/manual/sharing", wait_until="commit")
-    expect(page.get_by_role("heading", name="Share links")).to_be_in_viewport()
-    expect(page).to_have_url(f"{node.url}/manual/console#share-links")
-
-
 def test_the_manual_has_a_sidebar_and_a_search(page, node):
     page.goto(f"{node.url}/manual/")
     assert page.get_by_role("img").evaluate("image => image.naturalWidth") == VIEWPORT["width"]

@@ -4,12 +4,8 @@ import ast
 import json
 import re
 
-import pytest
-
-from garage_lite.web.admin.manual import _RENAMED, DIRECTORY, PATH, manual_page
+from garage_lite.web.admin.manual import DIRECTORY, PATH, manual_page
 from garage_lite.web.admin.markdown import anchor_of, sections
-from tests.release.archives import RELEASES
-from tests.release.released_code import extract_release
 from tests.support.tiers import ROOT
 
 DOCUMENTS = [
@@ -93,21 +89,9 @@ def test_the_manual_links_only_to_what_the_product_includes():
             assert (path.parent / target).resolve().is_relative_to(DIRECTORY.parent), path
 
 
-def test_new_places_of_merged_pages():
-    assert [place for place in _RENAMED.values() if not is_served(PATH + place)] == []
-
-
 def test_addresses_in_the_product():
     found = addresses_in(ROOT / "garage_lite", ROOT / "packaging")
     assert "/manual/recovery#a-node-is-gone-for-good" in found
-    assert [address for address in found if not is_served(address)] == []
-
-
-@pytest.mark.tier("medium")
-def test_addresses_in_the_releases(tmp_path):
-    folders = [extract_release(each, tmp_path / each, ["garage_lite"]) for each in RELEASES]
-    found = addresses_in(*folders)
-    assert len(found) > 10
     assert [address for address in found if not is_served(address)] == []
 
 

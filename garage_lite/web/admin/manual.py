@@ -25,23 +25,6 @@ DIRECTORY: Final = Path(__file__).parent.parent / "manual"
 PATH: Final = "/manual/"
 FIRST_PAGE: Final = "index"
 _SUFFIX: Final = ".md"
-_RENAMED: Final = {
-    "applications/devices": "guide/phones",
-    "backup-console": "guide/backup",
-    "bucket-restore": "versioning#restore-a-bucket-to-an-earlier-time",
-    "differences": "s3",
-    "files": "guide/files",
-    "import-settings": "import#what-is-kept",
-    "keep-safe": "guide/keep-safe",
-    "quick-start": "install#quick-start",
-    "restore-files": "backup#restore-files",
-    "setup": "guide/setup",
-    "sharing": "console#share-links",
-    "space": "limits#full-disks",
-} | dict.fromkeys(
-    ("architecture", "formats", "recipes", "releasing", "subsystems", "testing", "tour"), "source"
-)
-"""Pages that a release served under another name."""
 
 STYLE: Final = """
 :root{color-scheme:light dark;--ink:#1c1c1e;--soft:#5b5b62;--line:#d9d9de;--page:#fbfbfc;
@@ -123,13 +106,10 @@ def manual_page(path: str) -> str | None:
     """Render the page at a path below `PATH`, or return None if there is none. Blocks on disk
     I/O."""
     name = path.removeprefix(PATH) or FIRST_PAGE
-    name, _, section = _RENAMED.get(name, name).partition("#")
     if name not in pages():
         return None
     text = _source(name)
-    page = _document(title_of(text), to_html(text, lambda link: resolve_link(name, link)), name)
-    jump = f'<meta http-equiv="refresh" content="0;url={PATH}{name}#{escape(section)}">'
-    return page.replace("<title>", f"{jump}<title>", 1) if section else page
+    return _document(title_of(text), to_html(text, lambda link: resolve_link(name, link)), name)
 
 
 def _source(name: str) -> str:

@@ -16,8 +16,6 @@ from garage_lite.web.admin.manual import (
     resource,
 )
 from garage_lite.web.admin.markdown import anchor_of, sections
-from tests.release.archives import RELEASES
-from tests.release.released_code import extract_release
 
 
 def followed(start: str) -> dict[str, str]:
@@ -47,30 +45,6 @@ def test_every_page_is_reached_and_every_heading_that_is_linked_exists() -> None
 @pytest.mark.parametrize("name", ["gone", "index.md", "../../../README", "%2e%2e/x", "/etc/passwd"])
 def test_only_pages_are_served(name: str) -> None:
     assert manual_page(PATH + name) is None
-
-
-@pytest.mark.parametrize(
-    ("address", "text"),
-    [
-        ("differences", "Garage</h"),
-        ("quick-start", 'id="quick-start"'),
-        ("sharing", 'id="share-links"'),
-        ("space", 'id="pack-files"'),
-        ("architecture", "<code>docs/</code>"),
-        ("tour", "<code>docs/</code>"),
-    ],
-)
-def test_the_address_of_a_merged_page_leads_to_its_subject(address, text):
-    assert text in manual_page(PATH + address).partition("<nav")[0]
-
-
-@pytest.mark.parametrize("commit", RELEASES)
-def test_every_address_of_a_release_answers(commit, tmp_path):
-    folder = "garage_lite/web/manual"
-    root = extract_release(commit, tmp_path, [folder]) / folder
-    names = [path.relative_to(root).as_posix() for path in root.rglob("*.*")]
-    assert len(names) > 25
-    assert [name for name in names if not resource(PATH + name.removesuffix(".md"), "")] == []
 
 
 def test_where_links_lead() -> None:
