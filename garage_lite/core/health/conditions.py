@@ -663,8 +663,8 @@ SEE_SPACE: Final = RemedyAction("see_buckets", page="buckets/space")
 
 
 def _space_remedy(condition: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
-    if minutes := condition.detail.get("freeingMinutes"):
-        yield RemedyAction("wait_for_space" if minutes == 1 else "wait_longer_for_space")
+    if condition.detail.get("freeingMinutes"):
+        yield RemedyAction("wait_for_space")
     if condition.kind is NO_INODES:
         yield RemedyAction("free_inodes")
         yield SEE_SPACE

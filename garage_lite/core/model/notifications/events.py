@@ -75,8 +75,6 @@ class Event(NamedTuple):
     """The object's stored headers if the event is sent in MinIO's form, and otherwise None."""
 
     def encode(self) -> bytes:
-        if self.headers is None:  # Versions below feature level 3 can read this row.
-            return encode(TAG, pack(self._replace(origin=self.origin._replace(user_agent=""))))
         return encode(TAG, pack(self))
 
     @classmethod

@@ -62,7 +62,7 @@ def data_directory(context: AdminContext, name: str) -> BlockDirectory:
 def job_json(status: EmptyingStatus) -> DiskJob:
     record, error = status.record, status.error
     used = [(each.role.value, each.path) for each in status.still_used]
-    used += [("config", path) for path in status.still_open]  # 0.3.0 knows no further role.
+    used += [("config", path) for path in status.still_open]
     return {
         "disk": record.disk,
         "path": record.path,

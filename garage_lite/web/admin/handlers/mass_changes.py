@@ -38,7 +38,7 @@ def _remedy(change: HealthCondition, situation: Situation) -> Iterator[RemedyAct
 
 
 def _topic(detail: Mapping[str, object]) -> str | None:
-    """`back` is not a value of `versions`, for which version 0.5.0 would have no text."""
+    """Choose the texts by whether the files are back, or else by whether their versions remain."""
     if detail.get("back"):
         return "mass_change_back"
     return f"mass_change_{detail['versions']}" if "versions" in detail else None

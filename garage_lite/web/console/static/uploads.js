@@ -224,7 +224,7 @@ async function sendMissingParts(item, signal) {
   await Promise.all([worker(), worker()]);
 }
 
-/** An upload that an earlier release began has only one size of part. */
+/** The stored record of a paused upload may have only one size of part. */
 const slowPartBytes = ({ upload }) => upload.slowPartBytes ?? upload.partBytes;
 
 /** Large parts save the box syncs. Small ones lose less when they are interrupted. */

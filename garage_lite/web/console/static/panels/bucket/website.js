@@ -24,18 +24,10 @@ export function Tab({ bucket, reload }) {
     // Sent only if the user changed it, because it may have been set elsewhere meanwhile.
     const singlePage = "singlePage" in fields;
     if (on && singlePage !== wasSinglePage) websiteAccess.singlePage = singlePage;
-    const update = (body) => change("UpdateBucket", body, { id: bucket.id });
-    const save = async () => {
-      await update({ websiteAccess });
-      // A request of its own, because a cluster with an older node refuses only this one.
-      const websiteCacheSeconds = Number(fields.cache);
-      if (!on || websiteCacheSeconds === (bucket.websiteCacheSeconds ?? 0)) return;
-      await update({ websiteCacheSeconds }).catch(async (error) => {
-        await reload(); // Show that the website is published nevertheless.
-        throw error;
-      });
-    };
-    await reloadAfter(save(), reload, t("saved"));
+    const body = { websiteAccess };
+    const cacheSeconds = Number(fields.cache);
+    if (on && cacheSeconds !== (bucket.websiteCacheSeconds ?? 0)) body.websiteCacheSeconds = cacheSeconds;
+    await reloadAfter(change("UpdateBucket", body, { id: bucket.id }), reload, t("saved"));
   };
   return html`
     <form class="card stack narrow" onSubmit=${withFields(submit)}>

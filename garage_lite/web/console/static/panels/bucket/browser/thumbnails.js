@@ -38,8 +38,8 @@ function decode(kind, source) {
 }
 
 /**
- * Return {url} if the node kept the thumbnail, and {blob} if it declined, as it does while the
- * cluster has an older node. Return null if the file has changed or gone.
+ * Return {url} if the node kept the thumbnail, and {blob} if it declined, as it does when the
+ * quota is used up. Return null if the file has changed or gone.
  */
 async function store(bucket, { key, content }, { blob, width, height }) {
   const response = await fetch(thumbnailOf(bucket, { key, content, width, height }), {
