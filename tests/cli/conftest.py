@@ -84,6 +84,13 @@ class _Everything(dict[str, Any]):
         return lambda parameters: self._answer(name, parameters)
 
 
+def troubles_response(**fields: Any) -> dict[str, Any]:
+    """Return the response of ListClusterTroubles for a healthy cluster, with these changes."""
+    lists = ("troubles", "notices", "onlyPaths", "zoneWarnings", "fileSystemWarnings")
+    safety = {"copies": 3, "leastCopies": 3, "writable": True, "readable": True}
+    return {name: [] for name in lists} | {"safety": safety, "resyncQueueLens": {}} | fields
+
+
 @pytest.fixture(scope="session")
 def running_fake() -> Iterator[FakeNode]:
     fake = FakeNode()
@@ -96,7 +103,7 @@ def running_fake() -> Iterator[FakeNode]:
 def node(running_fake: FakeNode, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
     """Provide the fake node with no troubles or recorded requests, in a time zone of UTC+1."""
     running_fake.answers.clear()
-    running_fake.answers["ListClusterTroubles"] = {"troubles": []}
+    running_fake.answers["ListClusterTroubles"] = troubles_response()
     running_fake.asked.clear()
     monkeypatch.setenv("TZ", "UTC-1")
     time.tzset()

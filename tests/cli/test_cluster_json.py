@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.cli.conftest import Cli, FakeNode
+from tests.cli.conftest import Cli, FakeNode, troubles_response
 from tests.cli.sample_output import alone
 
 ONE, TWO = "11" * 32, "22" * 32
@@ -79,7 +79,9 @@ def test_an_unavailable_cluster_is_shown_with_exit_code_1(node: FakeNode, cli: C
     partitions = {"partitions": 0, "partitionsQuorum": 0, "partitionsAllOk": 0}
     health = node.answers["GetClusterHealth"] = {"status": "unavailable", **nodes, **partitions}
     assert shown(cli, "health") == (1, health)
-    assert shown(cli, "troubles") == (1, {"troubles": {"troubles": []}, "health": health})
+    troubles = troubles_response(notices=[{"kind": "no_layout", "names": []}])
+    node.answers["ListClusterTroubles"] = troubles
+    assert shown(cli, "troubles") == (1, {"troubles": troubles, "health": health})
 
 
 def test_a_layout_has_a_preview_only_with_staged_changes(node: FakeNode, cli: Cli) -> None:

@@ -10,12 +10,16 @@ import pytest
 from garage_lite.cli import main
 from garage_lite.cli.local import doctor
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, seal
 from garage_lite.system import SystemEntropy
-from tests.cli.conftest import Cli, FakeNode
+from tests.cli.conftest import Cli, FakeNode, troubles_response
 
-OFF: dict[str, Any] = {"kind": "node_off", "node": "ab" * 32, "detail": {"name": "attic"}}
+OFF: dict[str, Any] = {
+    "kind": "node_off",
+    "topic": "node_off",
+    "node": "ab" * 32,
+    "detail": {"name": "attic"},
+}
 PHRASE = "tibo ramu kosa luni doga fimo"
 
 
@@ -28,24 +32,14 @@ def test_events(node: FakeNode, cli: Cli) -> None:
     )
     node.answers["ListClusterEvents"] = [{**OFF, "at": "2026-01-31T12:00:00Z", "turn": "ended"}]
     assert "attic is back online or no longer has a role." in cli("events")[1]
-
-
-def test_the_events_of_a_released_node_get_the_texts_of_their_services(node: FakeNode, cli: Cli):
-    def released(parameters: Any) -> Any:
-        if parameters:
-            raise PeerFailed("InvalidRequest", "the request has unknown fields: details", 400)
-        off = {"kind": "backup_failed", "detail": {"name": "attic", "turnedOff": True}}
-        return [{**OFF, **off, "at": "2026-01-31T12:00:00Z", "turn": "ended"}]
-
-    node.answers["ListClusterEvents"] = released
-    assert "The scheduled backup of attic was turned off." in cli("events")[1]
+    assert node.last("ListClusterEvents") == {"details": True}
 
 
 def test_troubles_show_a_kind_of_a_newer_node_and_the_known_actions(node: FakeNode, cli: Cli):
     offered = (("newer", None), ("remove_node", "newer"), ("add_node", None))
     actions = [{"name": name, "by": None, "refusal": why} for name, why in offered]
     trouble = {**OFF, "kind": "newer", "topic": "newer", "actions": actions}
-    node.answers["ListClusterTroubles"] = {"troubles": [trouble], "notices": []}
+    node.answers["ListClusterTroubles"] = troubles_response(troubles=[trouble])
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 0}
     sentence = "attic reports a problem that only a newer version can describe: “newer”."
     assert cli("troubles") == (1, f"{sentence}\n  - Add a box or a disk.\n", "")
@@ -53,13 +47,9 @@ def test_troubles_show_a_kind_of_a_newer_node_and_the_known_actions(node: FakeNo
 
 def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) -> None:
     safety = {"copies": 3, "leastCopies": 2, "writable": True, "readable": True}
-    node.answers["ListClusterTroubles"] = {"safety": safety, "troubles": []}
-    node.answers["GetClusterStatus"] = {"nodes": [{}]}
+    node.answers["ListClusterTroubles"] = troubles_response(safety=safety)
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
     assert cli("troubles") == (0, "Nothing is wrong.\n", "")
-    node.answers["GetClusterStatus"] = {"nodes": [{"catchingUp": True}]}
-    code, out, _ = cli("troubles")
-    assert code == 1 and "still receiving its data" in out
     actions = [
         {"name": "wait", "by": None, "refusal": None},
         {"name": "replace_node", "by": "cellar", "refusal": None},
@@ -74,12 +64,13 @@ def test_troubles_tell_what_can_be_done_and_why_not(node: FakeNode, cli: Cli) ->
 
 def test_a_node_that_has_just_gone_is_not_nothing(node: FakeNode, cli: Cli) -> None:
     safety = {"copies": 3, "leastCopies": 1, "writable": False, "readable": False}
-    node.answers["ListClusterTroubles"] = {"safety": safety, "troubles": []}
-    node.answers["GetClusterStatus"] = {"nodes": [{}]}
+    notice = {"kind": "offline", "names": ["attic"]}
+    node.answers["ListClusterTroubles"] = troubles_response(safety=safety, notices=[notice])
     node.answers["GetClusterHealth"] = {"status": "unavailable", "partitions": 256}
     code, out, _ = cli("troubles")
     assert code == 1 and "at least 1 of 3. Reading fails, writing fails." in out
-    assert "A node is offline" in out
+    assert "attic" in out
+    notice |= {"kind": "no_layout", "names": []}
     node.answers["GetClusterHealth"]["partitions"] = 0
     code, out, _ = cli("troubles")
     assert code == 1 and out.startswith("No layout has been applied")
@@ -171,14 +162,12 @@ def test_restoring_a_node_with_the_only_copy_says_that_no_data_came_back(
 
 
 def test_notices_and_zone_warnings_are_not_nothing(node: FakeNode, cli: Cli) -> None:
-    safety = {"copies": 3, "leastCopies": 3, "writable": True, "readable": True}
-    well = {"safety": safety, "troubles": [], "notices": [], "zoneWarnings": []}
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
     for more, expected in (
         ({"notices": [{"kind": "retiring", "names": ["a\x1b"]}]}, "a\\x1b is being retired"),
         ({"zoneWarnings": [{"zones": '"A", "a"', "command": "fix"}]}, "run “fix”"),
     ):
-        node.answers["ListClusterTroubles"] = well | more
+        node.answers["ListClusterTroubles"] = troubles_response(**more)
         code, out, _ = cli("troubles")
         assert code == 1 and expected in out
 
@@ -187,8 +176,7 @@ def test_an_unsafe_file_system_is_named_but_is_no_trouble(node: FakeNode, cli: C
     warning = {"name": "attic", "paths": ["/usb/meta"], "fileSystem": "exFAT", "risk": "no_journal"}
     warnings = [warning, warning | {"risk": "of a newer release"}]
     node.answers["GetClusterHealth"] = {"status": "healthy", "partitions": 256}
-    found = {"troubles": [], "notices": [], "fileSystemWarnings": warnings}
-    node.answers["ListClusterTroubles"] = found
+    node.answers["ListClusterTroubles"] = troubles_response(fileSystemWarnings=warnings)
     code, out, err = cli("troubles")
     assert (code, out) == (0, "Nothing is wrong.\n") and err.count("\n") == 1
     assert err.startswith("Warning: attic: The file system of /usb/meta is exFAT")

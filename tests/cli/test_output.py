@@ -11,6 +11,8 @@ from garage_lite.core.wire.mux import PeerFailed
 from tests.cli.conftest import Cli, FakeNode
 from tests.cli.sample_output import BUCKET_ID, CREATED, KEY_ID, text
 
+NEVER_USED: dict[str, Any] = {"lastUse": None, "unansweredNodes": []}
+
 
 def key(**more: Any) -> dict[str, Any]:
     return {
@@ -78,6 +80,7 @@ def test_key_info(node: FakeNode, cli: Cli) -> None:
         permissions={"createBucket": True},
         buckets=[{**held, "globalAliases": ["photos", "pics"]}],
     )
+    node.answers["GetKeyLastUse"] = NEVER_USED
     _, out, _ = cli("key", "info", "app")
     assert out == text(f"""
         ==== ACCESS KEY INFORMATION ====
@@ -87,6 +90,7 @@ def test_key_info(node: FakeNode, cli: Cli) -> None:
         Created:             2026-12-01 00:46:50.354 +01:00
         Validity:            EXPIRED
         Expiration:          2026-12-01 01:00:00 +01:00
+        Last used:           no use recorded
 
         Can create buckets:  true
 
@@ -112,6 +116,7 @@ def test_key_info_for_scripts(node: FakeNode, cli: Cli) -> None:
     node.answers["GetKeyInfo"] = lambda asked: key(
         **({"secretAccessKey": "s3cret"} if asked["showSecretKey"] else {})
     )
+    node.answers["GetKeyLastUse"] = NEVER_USED
     assert cli("key", "info", "app", "--key-id") == (0, f"{KEY_ID}\n", "")
     assert cli("key", "info", "app", "--secret-key") == (0, "s3cret\n", "")
     assert cli("key", "info", "app", "--secret-key", "--key-id")[1] == f"{KEY_ID}\n"
@@ -244,6 +249,7 @@ def test_bucket_info_with_everything(node: FakeNode, cli: Cli) -> None:
         websiteConfig={"indexDocument": "index.html", "errorDocument": None},
         quotas={"maxSize": 30 << 30, "maxObjects": 1000},
     )
+    node.answers["GetBucketUploadUsage"] = {"oldUploads": 0, "oldUploadBytes": 0, "next": None}
     assert cli("bucket", "info", "photos")[1] == text(f"""
         ==== BUCKET INFORMATION ====
         Bucket:                                {BUCKET_ID}
@@ -347,9 +353,10 @@ def test_bucket_info_with_rules(node: FakeNode, cli: Cli) -> None:
 
 def test_names_can_not_command_the_terminal(node: FakeNode, cli: Cli) -> None:
     node.answers["GetKeyInfo"] = key(name="a\x1b[2Jb\nKey ID: GKfake\x9b")
+    node.answers["GetKeyLastUse"] = NEVER_USED
     _, out, _ = cli("key", "info", "app")
     node.answers["ListKeys"] = [{"id": "GK1", "name": "a\x1bb", "expired": True}]
-    node.answers["DeleteKey"] = None
+    node.answers["DeleteExpiredKeys"] = [{"id": "GK1", "name": "a\x1bb"}]
     assert "`a\\x1bb` (GK1)" in cli("key", "delete-expired", "--yes")[1]
     node.answers["Echo"] = "\x9b\x1bé"
     assert cli("json-api", "Echo")[1] == '"\\u009b\\u001bé"\n'

@@ -126,7 +126,7 @@ def test_delete_asks_first(node: FakeNode, cli: Cli) -> None:
 def test_delete_expired(node: FakeNode, cli: Cli) -> None:
     node.answers |= {
         "ListAdminTokens": [token(), token(name="old", expired=True)],
-        "DeleteAdminToken": None,
+        "DeleteExpiredAdminTokens": [{"id": TOKEN_ID, "name": "old"}],
     }
     code, out, err = cli("admin-token", "delete-expired")
     assert (code, out) == (1, "") and "would delete 1 admin API tokens" in err

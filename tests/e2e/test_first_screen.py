@@ -207,7 +207,7 @@ def test_the_first_backup_is_four_clicks_from_power_on(browser, tmp_path):
         (backup,) = box.asked("GetBackupStatus")["destinations"]
         places = {backup["destination"]: {"sharesDisk": False}}
         page.route("**/api/backup/places", lambda route: route.fulfill(json=places))
-        current = box.asked("ListClusterTroubles?details=true")
+        current = box.asked("ListClusterTroubles")
         warnings = [each for each in current["fileSystemWarnings"] if each["risk"] != "only_backup"]
         current["fileSystemWarnings"] = warnings
         page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=current))

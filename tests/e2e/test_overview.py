@@ -19,7 +19,7 @@ def trouble(kind, actions, **detail):
 def report(page, node, *troubles):
     """Open Overview, with these troubles added to those that the node reports."""
     own = node.asked("GetClusterStatus")["nodes"][0]["id"]
-    found = node.asked("ListClusterTroubles?details=true")
+    found = node.asked("ListClusterTroubles")
     found["troubles"] += [each | {"node": own} for each in troubles]
     page.route("**/v2/ListClusterTroubles*", lambda route: route.fulfill(json=found))
     page.goto(f"{node.url}/#/overview")

@@ -73,10 +73,6 @@ KEEPS_ITS_WORDS = {
         "An identity policy has no Principal",
         "Bucket cannot have ACLs set",
     ),
-    "Only a command causes it": (
-        "Syncing the replicas of a bucket on request",
-        "health.older_command",
-    ),
 }
 """The codes or the beginnings of the messages that say "node" or "bucket" in the console too."""
 
@@ -92,7 +88,6 @@ KEEPS_ITS_COMMAND = {
     ),
     "Only Advanced or a command causes it": (
         "Layout version {} was applied on another node at the same time",
-        "health.older_command",
         "{} is not a supported DNS provider",
     ),
 }

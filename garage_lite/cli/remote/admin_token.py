@@ -85,9 +85,8 @@ async def delete_expired(context: Context, api: Api) -> None:
     await delete_all_expired(
         context,
         api,
-        [{"id": _id(each), "name": each["name"]} for each in tokens if each["expired"]],
+        sum(each["expired"] for each in tokens),
         ops.DeleteExpiredAdminTokens,
-        lambda token_id: ops.DeleteAdminToken({"id": token_id}),
         ("token", "admin API tokens"),
     )
 

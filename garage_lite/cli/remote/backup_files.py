@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.cli.local.backup_location import address_of, time_ms
 from garage_lite.cli.remote.bucket_restore import check_outcome, print_tallies, wait_for_job
-from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownFields
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import percent_of
 from garage_lite.cli.shell.json_output import RowWriter
 from garage_lite.cli.shell.tables import Row, format_time, print_table
@@ -45,10 +45,7 @@ def _generation(context: Context) -> BrowseBackupRequest:
 
 async def _listing(api: Api, request: BrowseBackupRequest) -> BackupListing:
     """Call BrowseBackup, and wait for as long as the node reads the backup."""
-    try:
-        found = await api.call(ops.BrowseBackup({**request, "poll": True}), named=False)
-    except UnknownFields:
-        return await api.call(ops.BrowseBackup(request), named=False)  # an earlier release
+    found = await api.call(ops.BrowseBackup({**request, "poll": True}), named=False)
     if found.get("isPending"):
         print(_PENDING, file=sys.stderr, flush=True)
     while found.get("isPending"):

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Literal
 
 from garage_lite.cli.remote.key import find_key
-from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownOperation
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed, typed_size
 from garage_lite.cli.shell.tables import (
     Row,
@@ -368,12 +368,9 @@ async def info(context: Context, api: Api) -> None:
     print_bucket(context, bucket, old)
 
 
-async def _old_uploads(api: Api, bucket_id: str) -> BucketUploadUsage | None:
-    """Return the sums for the whole bucket, or None if the node is too old to count them."""
-    try:
-        total = await api.call(ops.GetBucketUploadUsage({"bucketId": bucket_id}))
-    except UnknownOperation:
-        return None
+async def _old_uploads(api: Api, bucket_id: str) -> BucketUploadUsage:
+    """Return the sums for the whole bucket."""
+    total = await api.call(ops.GetBucketUploadUsage({"bucketId": bucket_id}))
     while (after := total["next"]) is not None:
         part = await api.call(ops.GetBucketUploadUsage({"bucketId": bucket_id, "after": after}))
         part["oldUploads"] += total["oldUploads"]

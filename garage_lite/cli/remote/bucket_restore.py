@@ -49,10 +49,10 @@ async def restore(context: Context, api: Api) -> None:
         "to": to,
         "prefix": values["prefix"],
         "confirm": values["yes"],
+        "keepNew": values["keep_new"],
+        "originals": values["originals"],
     }
     flags = [each for each in ("--keep-new", "--originals") if values[each[2:].replace("-", "_")]]
-    if flags:  # An older node refuses the fields.
-        request |= {"keepNew": values["keep_new"], "originals": values["originals"]}
     if values["by"] is not None:
         author, includes_suspect = values["by"].strip(), values["include_suspect"]
         request |= {"by": author, "keepNew": True, "includeSuspect": includes_suspect}

@@ -6,10 +6,9 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Container
-from importlib import import_module
 from typing import TYPE_CHECKING
 
-from garage_lite.cli.shell.context import Api, Context, UnknownFields
+from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.file_systems import Risk
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
         ClusterEvent,
         ClusterTrouble,
-        GetClusterHealthResponse,
         ListClusterTroublesResponse,
         ProblemParameters,
         TroubleAction,
@@ -40,11 +38,8 @@ LANGUAGE = "en"
 
 
 async def with_details(api: Api, operation: Operation[ProblemParameters, Response]) -> Response:
-    """List the problems or the events, including kinds that commands up to 0.3.0 do not get."""
-    try:
-        return await api.call(operation({"details": True}))
-    except UnknownFields:  # the refusal of 0.3.0 and older
-        return await api.call(operation({}))
+    """List the problems or the events. A node of version 0.6.0 has to be asked for all of them."""
+    return await api.call(operation({"details": True}))
 
 
 async def events(context: Context, api: Api) -> None:
@@ -69,8 +64,6 @@ async def troubles(context: Context, api: Api) -> int:
     if not context.json.is_wanted:  # The result has them.
         print_warnings(found)
     remarks = _remarks(found)
-    if "notices" not in found:  # the node runs a release that reports none
-        remarks += await _remarks_from_status(api, health)
     if not (remarks or found["troubles"]):
         print("Nothing is wrong.")
         return 0
@@ -93,21 +86,12 @@ async def troubles(context: Context, api: Api) -> int:
 def print_warnings(found: ListClusterTroublesResponse) -> None:
     """Print them to stderr. They are no problems, and scripts read the output and the exit code."""
     sys.stdout.flush()
-    for each in found.get("fileSystemWarnings", ()):
+    for each in found["fileSystemWarnings"]:
         if each["risk"] in {risk.value for risk in Risk}:
             print(printable(f"Warning: {each['name']}: {file_system_text(each)}"), file=sys.stderr)
-    if names := ", ".join(found.get("onlyPaths", ())):
+    if names := ", ".join(found["onlyPaths"]):
         text = translate(LANGUAGE, "relay.only_path", names=names)
         print(printable(f"Warning: {text}"), file=sys.stderr)
-
-
-async def _remarks_from_status(api: Api, health: GetClusterHealthResponse) -> list[str]:
-    if not health["partitions"]:
-        return [notice_text(NoticeKind.NO_LAYOUT.value, [])]
-    nodes = (await api.call(ops.GetClusterStatus({"details": True})))["nodes"]
-    if health["status"] == "healthy" and not any(node.get("catchingUp") for node in nodes):
-        return []
-    return ["A node is offline or is still receiving its data. See `garage-lite status`."]
 
 
 def summary_lines(found: ListClusterTroublesResponse, without: Container[str]) -> list[str]:
@@ -120,19 +104,17 @@ def summary_lines(found: ListClusterTroublesResponse, without: Container[str]) -
 def _remarks(found: ListClusterTroublesResponse, without: Container[str] = ()) -> list[str]:
     lines = [
         notice_text(kind, each["names"], megabytes=each.get("megabytes", 0))
-        for each in found.get("notices", ())
+        for each in found["notices"]
         if (kind := NoticeKind.CUT_OFF.value if each.get("mayBeOn") else each["kind"])
         not in without
     ]
-    lines += map(zone_warning_text, found.get("zoneWarnings", ()))
+    lines += map(zone_warning_text, found["zoneWarnings"])
     return [printable(line) for line in lines]
 
 
 def _sentence(found: ClusterEvent | ClusterTrouble, turn: Transition = Transition.BEGUN) -> str:
-    if "topic" not in found:  # The node is older, so the services' declarations have to name it.
-        import_module("garage_lite.services.operations")
     about = HealthCondition(kind_named(found["kind"]), found["node"], dict(found["detail"]))
-    return printable(sentence_of(HealthEvent(0, turn, about), LANGUAGE, found.get("topic")))
+    return printable(sentence_of(HealthEvent(0, turn, about), LANGUAGE, found["topic"]))
 
 
 def _with_objects(event: ClusterEvent) -> str:
@@ -147,7 +129,7 @@ def _description(problem: ClusterTrouble) -> list[str]:
         lines.append(printable(translate(LANGUAGE, "offline.long", **problem["detail"])))
         lines.append(translate(LANGUAGE, "offline.long_remedy"))
     if "objects" in problem["detail"]:
-        lines.append(translate(LANGUAGE, text_key(problem.get("topic", problem["kind"]), "safe")))
+        lines.append(translate(LANGUAGE, text_key(problem["topic"], "safe")))
         lines += filter(None, [objects_text(problem["detail"], LANGUAGE)])
     return lines
 

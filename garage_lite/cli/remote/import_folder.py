@@ -87,8 +87,8 @@ def start_reader(context: Context) -> tuple[StartFolderImportRequest, Callable[[
         "bucket": bucket,
         "overwrite": values["overwrite"],
         "recheck": values["recheck"],
-        "keepBoth": values["keep_both"] or None,  # An older node refuses all values but null.
-        "check": values["check"] or None,
+        "keepBoth": values["keep_both"],
+        "check": values["check"],
     }
     return request, partial(os.kill, process, signal.SIGTERM)
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
-from garage_lite.cli.shell.context import Api, CommandFailed, Context, UnknownOperation
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import (
     Row,
     first_of,
@@ -23,7 +23,7 @@ from garage_lite.cli.shell.tables import (
 from garage_lite.core.text.normalize import printable
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_duration_ms
-from garage_lite.web.admin.api import Call, Operation, ops
+from garage_lite.web.admin.api import Operation, ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.keys import (
@@ -59,11 +59,7 @@ async def info(context: Context, api: Api) -> None:
     elif values["secret_key"]:
         print(_secret(key))
     else:
-        try:
-            use = await api.call(ops.GetKeyLastUse({"id": key["accessKeyId"]}))
-        except UnknownOperation:  # An earlier release records no use.
-            use = None
-        _show_key(context, key, use)
+        _show_key(context, key, await api.call(ops.GetKeyLastUse({"id": key["accessKeyId"]})))
 
 
 async def create(context: Context, api: Api) -> None:
@@ -107,9 +103,8 @@ async def delete_expired(context: Context, api: Api) -> None:
     await delete_all_expired(
         context,
         api,
-        [{"id": key["id"], "name": key["name"]} for key in keys if key["expired"]],
+        sum(key["expired"] for key in keys),
         ops.DeleteExpiredKeys,
-        lambda key_id: ops.DeleteKey({"id": key_id}),
         ("access key", "access keys"),
     )
 
@@ -117,28 +112,19 @@ async def delete_expired(context: Context, api: Api) -> None:
 async def delete_all_expired(
     context: Context,
     api: Api,
-    expired: DeleteExpiredResponse,
+    count: int,
     delete_all: Operation[None, DeleteExpiredResponse],
-    delete_one: Callable[[str], Call[None]],
     nouns: tuple[str, str],
 ) -> None:
-    """Delete the expired keys or tokens if --yes was given, and show them. `nouns` is the singular
-    and the plural."""
+    """Delete the `count` expired keys or tokens if --yes was given, and show them. `nouns` is the
+    singular and the plural."""
     noun, plural = nouns
-    context.require_yes(
-        f"This would delete {len(expired)} {plural}, add the --yes flag to proceed."
-    )
-    try:
-        expired = await api.call(delete_all()) if expired else []
-        is_deleted = True
-    except UnknownOperation:  # An earlier release deletes one at a time.
-        is_deleted = False
-    for row in expired:
+    context.require_yes(f"This would delete {count} {plural}, add the --yes flag to proceed.")
+    deleted = await api.call(delete_all()) if count else []
+    for row in deleted:
         print(f"Deleting {noun} `{printable(row['name'])}` ({row['id']})")
-        if not is_deleted:
-            await api.call(delete_one(row["id"]))
-    context.json.show(expired)
-    print(f"{len(expired)} {plural} have been deleted.")
+    context.json.show(deleted)
+    print(f"{len(deleted)} {plural} have been deleted.")
 
 
 async def import_key(context: Context, api: Api) -> None:
@@ -230,7 +216,7 @@ def _use_rows(use: KeyLastUse) -> list[Row]:
         source = f"{last['address'] or 'an unknown address'}, through node {short_id(last['node'])}"
         rows = [("Last used:", format_time(last["time"])), ("Last used from:", source)]
     if nodes := ", ".join(map(short_id, use["unansweredNodes"])):
-        rows.append(("Use unknown on:", f"{nodes} (not answering, or an earlier version)"))
+        rows.append(("Use unknown on:", f"{nodes} (not answering)"))
     return rows
 
 

@@ -40,7 +40,7 @@ async def status(context: Context, api: Api) -> None:
     cluster = await api.call(ops.GetClusterStatus({"details": True}))
     layout = await api.call(ops.GetClusterLayout({}))
     troubles = await _troubles(api)
-    queues = troubles.get("resyncQueueLens", {}) if troubles else {}
+    queues = troubles["resyncQueueLens"] if troubles else {}
     for node in cluster["nodes"]:
         # The node's own report is newer than what it last sent to its peers.
         if node["id"] in queues:

@@ -31,14 +31,6 @@ class CommandFailed(Exception):
     """The command failed. The message is shown to the user."""
 
 
-class UnknownOperation(CommandFailed):
-    """The node does not have the operation."""
-
-
-class UnknownFields(CommandFailed):
-    """The node does not know a field of the request."""
-
-
 class Api:
     """A client that calls Admin API operations on one node by name."""
 
@@ -79,13 +71,11 @@ class Api:
         except PeerFailed as error:
             is_missing = error.code == "NoSuchEndpoint" and not verbatim
             message = missing_operation(operation) if is_missing else error.message
-            kind = UnknownOperation if is_missing else CommandFailed
             if code_of(message) == "request.unknown_fields" and not verbatim:
-                kind = UnknownFields
                 message += ". The node is older than this command: update it and restart it."
             shown = f"{error.code} ({error.status})" if error.status else error.code
             prefix = f"{operation} returned " if named else ""
-            raise kind(f"{prefix}{shown}: {message}") from error
+            raise CommandFailed(f"{prefix}{shown}: {message}") from error
 
     async def list_all(self, operation: Operation[Any, list[Row]]) -> list[Row]:
         """Return all rows of a paginated list. Each page starts with the last row of the previous

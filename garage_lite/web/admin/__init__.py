@@ -6,7 +6,6 @@ page and the manual.
     operations     runs an operation as its declaration says
     fan_out        runs an operation on several nodes
     garage_clients accepts the extra fields that Garage's clients send
-    released_commands  leaves out the problems that the commands of older releases fail on
     legacy_paths   paths of API versions 0 and 1
     openapi        loads the OpenAPI document
     domain_check   /check, for on-demand TLS certificates

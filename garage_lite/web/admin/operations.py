@@ -16,7 +16,6 @@ from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.operation import AdminOperation, Authorize, Body
-from garage_lite.web.admin.released_commands import for_released_command
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.common import NodeSelection
@@ -51,7 +50,7 @@ async def _call_and_log(context: AdminContext, name: str, parameters: Any) -> An
         }
         subject = "".join(f" {each} {known[each]!r:.80}" for each in _SUBJECTS if known.get(each))
         log.info("A command or another node has called %s%s", name, subject)
-    return response if parameters else for_released_command(name, response)
+    return response
 
 
 async def call(context: AdminContext, name: str, parameters: Any) -> Any:

@@ -10,7 +10,7 @@ class ProblemParameters(TypedDict, total=False):
     """The query of ListClusterTroubles and ListClusterEvents."""
 
     details: bool
-    """Include what the console and the commands need to show each problem"""
+    """Has no effect, because the details are always included"""
 
 
 class ConditionDetail(TypedDict, total=False):
@@ -153,8 +153,8 @@ class ClusterEvent(TypedDict):
     """ID of the affected node"""
     detail: ConditionDetail
     """Values for the problem's message"""
-    topic: NotRequired[str]
-    """With `details`: the name of the texts that describe the problem"""
+    topic: str
+    """Name of the texts that describe the problem"""
 
 
 ListClusterEventsResponse = list[ClusterEvent]
@@ -222,8 +222,8 @@ class TroubleAction(TypedDict):
     """Values that the user must supply for the `$name` placeholders in `calls`"""
     calls: list[TroubleCall]
     """Requests that perform the action, in order; empty for a manual action"""
-    page: NotRequired[str | None]
-    """With `details`: the console's page for a manual action"""
+    page: str | None
+    """The console's page for a manual action"""
 
 
 class ClusterTrouble(TypedDict):
@@ -239,10 +239,10 @@ class ClusterTrouble(TypedDict):
     """Time at which the problem was detected"""
     actions: list[TroubleAction]
     """Suggested actions"""
-    topic: NotRequired[str]
-    """With `details`: the name of the texts that describe the problem"""
-    isOutage: NotRequired[bool]
-    """With `details`: whether the problem is that the node is offline"""
+    topic: str
+    """Name of the texts that describe the problem"""
+    isOutage: bool
+    """Whether the problem is that the node is offline"""
 
 
 class ClusterNotice(TypedDict):
@@ -277,23 +277,23 @@ class FileSystemWarning(TypedDict):
 
 
 class ListClusterTroublesResponse(TypedDict):
-    """Garage Lite: the current problems of the cluster. Only older releases omit fields."""
+    """Garage Lite: the current problems of the cluster."""
 
     safety: ClusterSafety
     """Redundancy of the stored data"""
     troubles: list[ClusterTrouble]
     """Ongoing problems, with suggested actions"""
-    notices: NotRequired[list[ClusterNotice]]
+    notices: list[ClusterNotice]
     """States that raise no alert"""
-    durability: NotRequired[LayoutDurability]
+    durability: LayoutDurability
     """Fault tolerance of the layout and its links"""
-    onlyPaths: NotRequired[list[str]]
+    onlyPaths: list[str]
     """Names of the nodes that are the only path between others. This raises no alert"""
-    zoneWarnings: NotRequired[list[ZoneWarning]]
+    zoneWarnings: list[ZoneWarning]
     """Zones with several spellings"""
-    resyncQueueLens: NotRequired[dict[str, int]]
+    resyncQueueLens: dict[str, int]
     """Current length of the resync queue of each node that reported, by ID"""
-    fileSystemWarnings: NotRequired[list[FileSystemWarning]]
+    fileSystemWarnings: list[FileSystemWarning]
     """File systems that may lose acknowledged writes. They raise no alert"""
 
 

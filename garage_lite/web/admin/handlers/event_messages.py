@@ -58,6 +58,7 @@ def event_json(event: HealthEvent) -> ClusterEvent:
         "kind": about.kind.name,
         "node": about.node,
         "detail": detail_json(about),
+        "topic": about.topic,
     }
 
 

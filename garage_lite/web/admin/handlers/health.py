@@ -35,7 +35,6 @@ from garage_lite.web.admin.protocol.operation import Body, changes, reads
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.health import (
-        ClusterEvent,
         ClusterNotice,
         ClusterSafety,
         ClusterTrouble,
@@ -66,12 +65,7 @@ async def list_events(
     for loss in reportable(context.workers.losses.tracker.record.open):
         if (about := loss_condition(loss, me.hex(), name)).key not in logged:
             found.append(HealthEvent(loss.at_ms, Transition.BEGUN, about))
-    as_json = _event_with_details if request.get("details") else event_json
-    return [as_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
-
-
-def _event_with_details(event: HealthEvent) -> ClusterEvent:
-    return {**event_json(event), "topic": event.about.topic}
+    return [event_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
 
 
 async def has_fault(context: AdminContext) -> bool:
@@ -146,11 +140,11 @@ async def list_problems(
     receiving = {node for node, report in state.reports.items() if backlog_bytes(report)}
     conditions = [problem for problem, _ in state.problems]
     found = safety(context, conditions, behind, fetching, receiving)
-    now, details = situation(context, found), bool(request.get("details"))
+    now = situation(context, found)
     current = context.layout.history.current
     return {
         "safety": _safety_json(found),
-        "troubles": [_problem_json(*problem, now, details) for problem in state.problems],
+        "troubles": [_problem_json(*problem, now) for problem in state.problems],
         "notices": [_notice_json(each) for each in state.notices],
         "durability": durability_json(context, current),
         "onlyPaths": sorted(
@@ -195,7 +189,7 @@ async def acknowledge_undervoltage(
 
 def _notice_json(notice: Notice) -> ClusterNotice:
     shown: ClusterNotice = {"kind": notice.kind.value, "names": list(notice.names)}
-    if notice.kind is NoticeKind.CUT_OFF:  # Released commands fail on a kind that they do not know.
+    if notice.kind is NoticeKind.CUT_OFF:  # The API reports this as a form of `offline`.
         shown |= {"kind": NoticeKind.OFFLINE.value, "mayBeOn": True}
     if notice.megabytes:
         shown["megabytes"] = notice.megabytes
@@ -211,30 +205,29 @@ def _safety_json(found: Safety) -> ClusterSafety:
     }
 
 
-def _problem_json(
-    about: HealthCondition, since_ms: int, now: Situation, details: bool
-) -> ClusterTrouble:
-    shown: ClusterTrouble = {
+def _problem_json(about: HealthCondition, since_ms: int, now: Situation) -> ClusterTrouble:
+    return {
         "kind": about.kind.name,
         "node": about.node,
         "detail": detail_json(about),
         "since": format_date(since_ms),
-        "actions": [_action_json(action, details) for action in about.actions(now)],
+        "actions": [_action_json(action) for action in about.actions(now)],
+        "topic": about.topic,
+        "isOutage": about.kind.is_outage,
     }
-    return {**shown, "topic": about.topic, "isOutage": about.kind.is_outage} if details else shown
 
 
-def _action_json(action: RemedyAction, details: bool) -> TroubleAction:
+def _action_json(action: RemedyAction) -> TroubleAction:
     name, _, by = action.name.partition(":")
-    shown: TroubleAction = {
+    return {
         "name": name,
         "by": by or None,
         "refusal": None if action.refusal is None else action.refusal.value,
         "isFinal": action.is_final,
         "asksFor": list(action.asks_for),
         "calls": [_call_json(call) for call in action.calls],
+        "page": action.page,
     }
-    return {**shown, "page": action.page} if details else shown
 
 
 def _call_json(call: AdminCall) -> TroubleCall:

@@ -19,7 +19,6 @@ from garage_lite.core.health.remedies import RemedyAction, Safety, Situation
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.operations import bound_operations
-from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.i18n import texts
 from tests.web.admin.conftest import Lone, lone
 from tests.web.admin.health.receivers import webhook
@@ -62,29 +61,17 @@ async def test_a_condition_of_a_newer_release_is_listed_and_ended(lone: Lone) ->
     assert "newer" not in DECLARED
 
 
-@pytest.mark.parametrize(
-    ("name", "released"), [("newer", []), ("mirror_behind", [["check_mirror"]])]
-)
-async def test_a_released_command_gets_only_the_kinds_and_actions_that_it_knows(
-    lone: Lone, monkeypatch: pytest.MonkeyPatch, name: str, released: list[list[str]]
+@pytest.mark.parametrize("parameters", [{}, {"details": False}, {"details": True}])
+async def test_a_command_gets_every_kind_and_action_with_its_details(
+    lone: Lone, monkeypatch: pytest.MonkeyPatch, parameters: dict[str, bool]
 ) -> None:
     remedy = [RemedyAction("check_mirror", page="buckets/transfer"), RemedyAction("newer")]
-    kind = ConditionKind(name, lambda *_: remedy, is_declared=False)
-    monkeypatch.setitem(DECLARED, name, kind)
+    kind = ConditionKind("newer", lambda *_: remedy, is_declared=False)
+    monkeypatch.setitem(DECLARED, "newer", kind)
     monkeypatch.setitem(FINDERS, kind, lambda *_: iter([{}]))
     await HealthMonitor(lone.context).check()
     rpc = bound_operations(lone.context)
-    if released:
-        found = (await rpc["ListClusterTroubles"]({}))["troubles"]
-        assert [[action["name"] for action in each["actions"]] for each in found] == released
-    else:
-        with pytest.raises(AdminError, match="too old to show"):
-            await rpc["ListClusterTroubles"]({})
-    assert len(await rpc["ListClusterEvents"]({})) == len(released)
-
-    (plain,) = (await lone.do("ListClusterTroubles"))["troubles"]
-    assert plain.keys() == {"kind", "node", "detail", "since", "actions"}
-    (trouble,) = (await rpc["ListClusterTroubles"]({"details": True}))["troubles"]
-    (event,) = await rpc["ListClusterEvents"]({"details": True})
-    assert trouble["topic"] == event["topic"] == name
+    (trouble,) = (await rpc["ListClusterTroubles"](parameters))["troubles"]
+    (event,) = await rpc["ListClusterEvents"](parameters)
+    assert trouble["topic"] == event["topic"] == "newer" and trouble["isOutage"] is False
     assert [action["page"] for action in trouble["actions"]] == ["buckets/transfer", None]

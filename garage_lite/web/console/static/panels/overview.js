@@ -22,7 +22,7 @@ async function fetchHealth() {
   const [health, status, current, membership] = await Promise.all([
     read("GetClusterHealth", {}, options),
     read("GetClusterStatus", { details: true }, options),
-    read("ListClusterTroubles", { details: true }, options),
+    read("ListClusterTroubles", {}, options),
     read("GetNodeMembership", {}, options),
   ]);
   // The event log remembers the start of a long absence across restarts.

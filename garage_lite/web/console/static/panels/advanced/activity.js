@@ -13,7 +13,7 @@ const SECONDS = 5;
 
 export function Activity() {
   const workers = useQuery(() => onNode("self", "ListWorkers", { busyOnly: true }), [], SECONDS);
-  const events = useQuery(() => read("ListClusterEvents", { details: true }), [], SECONDS);
+  const events = useQuery(() => read("ListClusterEvents"), [], SECONDS);
   const hasWorkers = workers.error || workers.data?.length > 0;
   return html`<${Totals} /><${Traffic} />
     ${hasWorkers && html`<${QueryResult} result=${workers}>${(data) => html`<${Workers} workers=${data} />`}<//>`}
