@@ -2,7 +2,7 @@
 
 The package keeps them in `tree/` beside this file, where they have no effect. Its postinst runs
 this only on a flashed system. They are copied, not linked, so that the box keeps its network if the
-package is removed or goes back to 0.1.0, which lacks them.
+package is removed.
 
 A file below /etc is only replaced or removed if some version installed exactly that content, so the
 owner's changes stay. An interrupted run can be repeated, also by another version. This imports
@@ -21,9 +21,9 @@ HOME: Final = "usr/share/garage-lite/image"
 RECORD: Final = "var/lib/garage-lite-image/installed"
 """A line with the digest and the path of everything that any version has installed."""
 BOOT_RECORD: Final = "var/lib/garage-lite-image/installed-boot"
-"""The same for the files with `BOOT` in their path. Version 0.2.0 does not read this record, so it
-leaves them in place. Without them, the boot loader would never start a new kernel again."""
+"""Images up to 0.6.0 have the lines of their boot files here. They are moved to RECORD."""
 BOOT: Final = "garage-lite-boot"
+"""The program that maintains the boot loader."""
 FIRST_RECORD: Final = "installed-by-0.1.0"
 """The record of the images that kept none."""
 _UNITS: Final = "etc/systemd/system"
@@ -43,9 +43,8 @@ def activate(root: Path) -> list[str]:
     for record in (root / HOME / FIRST_RECORD, root / RECORD, root / BOOT_RECORD):
         if record.exists():
             known.update(re.findall(r"(?m)^\w+ .+\n", record.read_text()))
-    of_boot = {line for line in known if BOOT in line}
-    _replace(root / RECORD, "".join(sorted(known - of_boot)).encode())
-    _replace(root / BOOT_RECORD, "".join(sorted(of_boot)).encode())
+    _replace(root / RECORD, "".join(sorted(known)).encode())
+    (root / BOOT_RECORD).unlink(missing_ok=True)
     kept = []
     # Programs come before the settings and units that run them.
     for name in sorted({line.split()[1] for line in known}, key=lambda n: (n[:4] == "etc/", n)):

@@ -21,6 +21,7 @@ from image.boot.loader import TRIES, Selection
 from image.boot.pc_firmware import SECTOR
 from image.boot.updates import Updates
 from tests.durability import power
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.released_code import extract_release
 
 OLD, NEW, LATER = (f"6.12.{number}+deb13-amd64" for number in (9, 10, 11))
@@ -294,19 +295,36 @@ def test_the_uefi_entry_comes_first_once_and_replaces_only_an_earlier_cards() ->
 
 
 @pytest.mark.tier("slow")
-def test_going_back_to_0_2_0_leaves_the_whole_program(tmp_path: Path) -> None:
-    root = tmp_path / "root"
-    system.package_files(root / activate.HOME)
-    activate.activate(root)
+def test_a_failed_trial_leaves_the_whole_program_of_the_previous_release(tmp_path: Path) -> None:
+    def activate_previous() -> None:
+        shutil.rmtree(root / activate.HOME, ignore_errors=True)
+        code = (
+            "from pathlib import Path; from image import activate, system\n"
+            f"system.package_files(Path('{root}', activate.HOME))\n"
+            f"activate.activate(Path('{root}'))"
+        )
+        subprocess.run([sys.executable, "-B", "-c", code], cwd=previous / "packaging", check=True)
+
+    def installed() -> dict[Path, bytes]:
+        files = (path for top in ("etc", "usr/local") for path in (root / top).rglob("*"))
+        return {path: path.read_bytes() for path in files if path.is_file()}
+
+    root, paths = tmp_path / "root", ("garage_lite", "packaging")
+    previous = extract_release(PREVIOUS_RELEASE, tmp_path / "old", paths)
+    activate_previous()
+    before = installed()
+    assert (root / activate.BOOT_RECORD).exists()
     shutil.rmtree(root / activate.HOME)
-    needed = {path for path in root.rglob("*") if activate.BOOT in str(path.relative_to(root))}
-    old = extract_release("cd694862", tmp_path / "old", ("packaging/image",)) / "packaging/image"
-    shutil.copytree(old, root / activate.HOME)
-    code = f"import activate, pathlib; activate.activate(pathlib.Path('{root}'))"
-    subprocess.run([sys.executable, "-B", "-c", code], cwd=old, check=True)
-    assert needed <= set(root.rglob("*"))
+    system.package_files(root / activate.HOME)
+    rules = root / activate.HOME / "tree/etc/udev/rules.d"
+    (rules / "90-garage-lite-boot.rules").rename(rules / "91-garage-lite-boot.rules")
+    assert activate.activate(root) == []
+    assert not (root / "etc/udev/rules.d/90-garage-lite-boot.rules").exists()
+    assert not (root / activate.BOOT_RECORD).exists()
     home = root / "usr/local/lib" / activate.BOOT
     subprocess.run([sys.executable, "-ESB", "-c", "import image.boot.main"], cwd=home, check=True)
+    activate_previous()
+    assert installed() == before
 
 
 def read_as_grub(disk: Path, name: str) -> str:
