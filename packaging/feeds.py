@@ -43,8 +43,6 @@ from garage_lite.updates.manifest import (
     version_key,
 )
 
-PLAIN_READER: Final[dict[str, Any]] = {"version": "0.2.0", "format": 2}
-"""The only release that checks for updates and reads nothing but the first header."""
 STALL_SECONDS: Final = 60
 
 
@@ -66,7 +64,6 @@ class Plan(NamedTuple):
     key_changes: list[dict[str, str]]
     signer: str
     """The public key with which the new release must be signed, so that earlier ones accept it."""
-    since: str | None = None
 
 
 def public(key: SigningKey) -> str:
@@ -123,7 +120,7 @@ def read_previous(place: str, content: bytes, keys: Keys) -> Published | None:
     is_remote = "://" in place
     if previous is None:
         version = parse_header(content).manifest.version
-        if is_remote and version_key(version) > version_key(PLAIN_READER["version"]):
+        if is_remote:
             raise SystemExit(f"the list in {place} has no history: give your own copy, or --first")
         if not is_signed_with(content, *keys):
             environment.say(
@@ -176,20 +173,19 @@ def plan(
     return Plan(previous, keys, changes, public(signer))
 
 
-def checked_since(previous: Published | None, version: str, given: str | None) -> str | None:
-    """Return the oldest version that can be updated to this one. It is that of the previous release
-    unless it is `given`. Exits if no published version is new enough."""
+def check_path(previous: Published | None, since: str) -> None:
+    """Exit if the published releases lead no node to `since`, the oldest version that can be
+    updated to the new release. Without a published list, only say so."""
     if previous is None:
-        return given
-    if given is None:
-        listed = [each.manifest for each in previous.feed.releases]
-        return next((m.since for m in listed[::-1] if not _is_older(version, m.version)), None)
-    if all(_is_older(each["version"], given) for each in previous.members["history"]):
-        raise SystemExit(
-            f"--since: no node could get to {given}, because the newest version in"
-            f" {previous.place} is {previous.feed.version}"
+        environment.say(
+            f"This list has no earlier release, so nodes older than {since} must be updated by"
+            " hand."
         )
-    return given
+    elif all(_is_older(each["version"], since) for each in previous.members["history"]):
+        raise SystemExit(
+            f"no node could get to {since}, which this release requires, because the newest version"
+            f" in {previous.place} is {previous.feed.version}. Publish {since} first"
+        )
 
 
 def _is_older(version: str, other: str) -> bool:
@@ -203,7 +199,7 @@ def write(
     header = (folder / MANIFEST_NAME).read_bytes()
     newest, previous = Listed(header, parse_header(header).manifest), planned.previous
     version = newest.manifest.version
-    history: list[dict[str, Any]] = [{**PLAIN_READER, "keys": Keys(planned.signer)._asdict()}]
+    history: list[dict[str, Any]] = []
     releases: list[Listed] = []
     if previous is not None:
         history = [each for each in previous.members["history"] if each["version"] != version]
@@ -217,7 +213,6 @@ def write(
         if _is_older(each["version"], version)
     }
     kept = [each for each in releases[:-1] if any(each in found for found in steps.values())]
-    first = next(each for each in releases if each in steps.get(PLAIN_READER["version"], [newest]))
     history.append(
         {"version": version, "format": newest.manifest.format, "keys": planned.keys._asdict()}
     )
@@ -228,7 +223,7 @@ def write(
         "releases": [{"header": each.header.decode()} for each in (*kept, newest)],
         "signed": previous.feed.signed_s if previous else 0,
     }
-    (folder / MANIFEST_NAME).write_bytes(signed(first.header, members, key, now_s, valid_days))
+    (folder / MANIFEST_NAME).write_bytes(signed(header, members, key, now_s, valid_days))
     return kept
 
 
@@ -244,7 +239,7 @@ def _steps(releases: Sequence[Listed], earlier: dict[str, Any]) -> list[Listed]:
     if stranded:
         environment.say(
             f"Nodes of version {earlier['version']} ({', '.join(sorted(stranded))}) can install no"
-            " release in this folder. Check --since and --previous."
+            " release in this folder. Check --previous."
         )
     return found or [releases[-1]]
 

@@ -144,7 +144,6 @@ def sign() -> Path:
             f"--previous={previous}" if previous else "--first",
             *(f"--gpg-key={each}" for each in signers),
             key=_write_private(private / "UPDATE_KEY", _required("UPDATE_KEY")),
-            since=_optional("SINCE"),
         )
         return release.sign_release(options)
 

@@ -13,9 +13,8 @@
 program. github.py calls this module to publish on GitHub.
 
 Signing writes `<file>.update` beside each product, which contains it, and `garage-lite.update`,
-which lists all of them. A single-file program also gets `<file>.no-way-back.update`, for the
-console of a version with an older data format. A container image is not an update, so it is
-skipped. See docs/releasing.md.
+which lists all of them. A container image is not an update, so it is skipped. See
+docs/releasing.md.
 """
 
 from __future__ import annotations
@@ -32,7 +31,6 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -48,7 +46,6 @@ if TYPE_CHECKING:
     import feeds
     from garage_lite.updates.feed import Keys
 
-FIRST_VERSION: Final = "0.1.0"
 NAMES: Final = {
     "program": re.compile(r"garage-lite-(?P<version>[^-_]+)-(?P<arch>[a-z0-9]+)"),
     "deb": re.compile(r"garage-lite_(?P<version>[^-_]+)_(?P<arch>[a-z0-9]+)\.deb"),
@@ -76,9 +73,7 @@ def main() -> None:
     files = [file for file in arguments.files if not file.name.endswith(".oci.tar")]
     if not files:
         raise SystemExit("a container image is not an update: sign SHA256SUMS with GnuPG instead")
-    since = arguments.since or FIRST_VERSION
-    made = sign_files(files, arguments.key, freezing.version(), since=since)
-    made += sign_no_way_back(made[0], arguments.key)
+    made = sign_files(files, arguments.key, freezing.version())
     build.write_checksums(made[0].parent)
     print(*made, sep="\n")
 
@@ -110,12 +105,6 @@ def argument_parser() -> argparse.ArgumentParser:
         verb.add_argument("folder", type=Path)
     for verb in (make, signing, renew, sign):
         verb.add_argument("--key", type=Path, required=True, help="file with the secret key")
-    for verb in (make, signing, sign):
-        verb.add_argument(
-            "--since",
-            metavar="VERSION",
-            help=f"the oldest that can be updated to this one [as before, or {FIRST_VERSION}]",
-        )
     for verb in (make, signing, renew):
         _add_validity_options(verb)
     for verb in (make, signing):
@@ -233,20 +222,15 @@ def _built(
 def _plan(arguments: argparse.Namespace, keys: Keys) -> feeds.Plan:
     """Check the options of signing against the previous release."""
     import feeds
-    from garage_lite.core.errors import UpdateRefused
-    from garage_lite.updates.manifest import version_key
+    from garage_lite.core.wire.hello import PREVIOUS_VERSION
 
-    try:
-        version_key(arguments.since or FIRST_VERSION)
-    except UpdateRefused as error:
-        raise SystemExit(f"--since: {error}") from None
     secrets = [read_key(file) for file in (arguments.key, arguments.offline_key) if file]
     previous = None
     if arguments.previous:
         content = feeds.fetch_list(arguments.previous)
         previous = feeds.read_previous(arguments.previous, content, keys)
-    since = feeds.checked_since(previous, freezing.version(), arguments.since)
-    return feeds.plan(previous, freezing.version(), keys, secrets)._replace(since=since)
+    feeds.check_path(previous, PREVIOUS_VERSION)
+    return feeds.plan(previous, freezing.version(), keys, secrets)
 
 
 def _sign_folder(folder: Path, arguments: argparse.Namespace, plan: feeds.Plan) -> None:
@@ -262,8 +246,7 @@ def _sign_folder(folder: Path, arguments: argparse.Namespace, plan: feeds.Plan) 
         for form in NAMES.values()
         if form.fullmatch(file.name)
     ]
-    made = sign_files(files, signer, version, since=plan.since or FIRST_VERSION)
-    sign_no_way_back(made[0], signer)
+    sign_files(files, signer, version)
     kept = feeds.write(folder, plan, key, now_s, arguments.valid_days)
     earlier = feeds.copy_kept(folder, arguments.previous, kept)
     repository.sign_suite(folder / "apt", arguments.gpg_key, now_s, arguments.valid_days)
@@ -370,10 +353,12 @@ def make_key(file: Path) -> None:
     file.with_name(f"{file.name}.pub").write_text(bytes(key.verify_key).hex() + "\n")
 
 
-def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: str) -> list[Path]:
+def sign_files(files: Sequence[Path], key_file: Path, version: str) -> list[Path]:
     """The updates made, first the one that carries nothing. `version`: of this tree, which the
-    files must be built from, for it tells what data they read and write."""
+    files must be built from, for it tells what data they read and write, and which release they
+    work beside."""
     from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
+    from garage_lite.core.wire.hello import PREVIOUS_VERSION
     from garage_lite.updates.manifest import MANIFEST_NAME, Artifact, ReleaseManifest, signed_header
 
     if len({file.resolve().parent for file in files}) != 1:
@@ -385,7 +370,9 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
         digest = hashlib.sha256(content).hexdigest()
         products.append(Artifact(file.name, arch, form, len(content), digest))
     today = datetime.datetime.now(datetime.UTC).date().isoformat()
-    manifest = ReleaseManifest(version, today, FORMAT, FORMAT_MIN, since, tuple(products))
+    manifest = ReleaseManifest(
+        version, today, FORMAT, FORMAT_MIN, PREVIOUS_VERSION, tuple(products)
+    )
     key = read_key(key_file)
     alone = files[0].with_name(MANIFEST_NAME)
     alone.write_bytes(signed_header(manifest, key))
@@ -394,29 +381,6 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str, *, since: st
         update = file.with_name(f"{file.name}.update")
         with update.open("wb") as stream, file.open("rb") as carried:
             stream.write(signed_header(manifest, key, file.name))
-            shutil.copyfileobj(carried, stream)
-        made.append(update)
-    return made
-
-
-def sign_no_way_back(release: Path, key_file: Path) -> list[Path]:
-    """Write and return the second update file of each single-file program in a signed release.
-
-    `release` is the release's header-only update file. See garage_lite/updates/manifest.py.
-    """
-    from garage_lite.updates.manifest import NO_WAY_BACK, PROGRAM, read_header, signed_header
-
-    key = read_key(key_file)
-    manifest = read_header(release.read_bytes(), bytes(key.verify_key).hex()).manifest
-    made = []
-    for product in manifest.products:
-        if product.form != PROGRAM or manifest.format == manifest.reads:
-            continue
-        renamed = replace(product, name=product.name + NO_WAY_BACK)
-        confirmed = replace(manifest, format=manifest.reads, products=(renamed,))
-        update = release.with_name(f"{renamed.name}.update")
-        with update.open("wb") as stream, release.with_name(product.name).open("rb") as carried:
-            stream.write(signed_header(confirmed, key, renamed.name))
             shutil.copyfileobj(carried, stream)
         made.append(update)
     return made

@@ -78,7 +78,6 @@ jobs:
           GPG_KEY: ${{ secrets.GPG_KEY }}
           RELEASE_URL: ${{ vars.RELEASE_URL }}
           FIRST_RELEASE: ${{ vars.FIRST_RELEASE }}
-          SINCE: ${{ vars.SINCE }}
       - uses: actions/upload-artifact@v6
         with:
           name: release

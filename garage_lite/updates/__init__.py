@@ -2,7 +2,7 @@
 
 These files are stored next to the program `garage-lite`:
 
-    garage-lite.update-0.2.0    a verified version, which the node may be running from
+    garage-lite.update-1.2.0    a verified version, which the node may be running from
     garage-lite.update-state    the state of that update (plan.py)
     garage-lite.old             the previous version
 

@@ -1,7 +1,7 @@
 """The list of releases that nodes check, `garage-lite.update`, and its signatures. No I/O.
 
-    <four lines>            the header (manifest.py) of the release that version 0.2.0 installs next
-    garage-lite feed 1      version 0.2.0 stops reading before this line
+    <four lines>            the header (manifest.py) of the newest release
+    garage-lite feed 1      file type and format version
     <128 hex digits>        Ed25519 signature of the lines above and below this one
     {"signed": ..., ...}    the list, as one line of JSON
 
@@ -182,7 +182,7 @@ def next_release(
     for release in reversed(releases):
         if is_signed_with(release.header, *built_in):
             with contextlib.suppress(UpdateRefused):
-                select_artifact(UpdateHeader(release.manifest, "", 0), installed, no_way_back=True)
+                select_artifact(UpdateHeader(release.manifest, "", 0), installed)
                 return release
     return None
 

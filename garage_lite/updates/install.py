@@ -8,7 +8,6 @@ from __future__ import annotations
 import errno
 import hashlib
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS, copy_file, read_whole, replace_whole
@@ -23,10 +22,6 @@ if TYPE_CHECKING:
 SPARE_BYTES: Final = 16 * MIB
 """Space that must remain free after the new program is written."""
 _NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
-_RECORD: Final = ".update-state"
-"""Versions up to 0.3.0 remove a file of this name with the other leftovers of an update."""
-_SIGNED: Final = b"garage-lite update "
-"""The start of every signed file (manifest.py)."""
 
 
 class Installation:
@@ -41,25 +36,12 @@ class Installation:
         self.files, self.program, self._make_executable = files, program, make_executable
         self.directory, _, self.name = program.rpartition("/")
         self.old = f"{program}.old"
+        self.record_path = f"{program}.update-state"
 
     def path(self, version: str) -> str:
         return f"{self.program}.update-{version}"
 
     # --- the update record
-
-    @property
-    def record_path(self) -> str:
-        """The path of the update record, which may not exist. Raises OSError.
-
-        Versions up to 0.3.0 write and follow only `PROGRAM.update`, so their record stays there.
-        That is also the name of a signed download, or of the list of releases.
-        """
-        released = f"{self.program}.update"
-        with suppress(FileNotFoundError):
-            is_sector = self.files.file_size(released) == RECORD_BYTES
-            if is_sector and read_whole(self.files, released, len(_SIGNED)) != _SIGNED:
-                return released
-        return f"{self.program}{_RECORD}"
 
     def record(self) -> UpdateRecord | None:
         """Return the record of the latest update, if any. Raises OSError."""
@@ -99,9 +81,8 @@ class Installation:
         `in_use` is the file that a node is running from. It is kept because the node still reads
         it.
         """
-        for path in (f"{self.program}{_RECORD}", self.record_path):
-            if self.files.exists(path):
-                self.files.remove(path)
+        if self.files.exists(self.record_path):
+            self.files.remove(self.record_path)
         for path in self._versions():
             if path != in_use:
                 self.files.remove(path)

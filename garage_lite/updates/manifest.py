@@ -4,19 +4,14 @@ An update file starts with a header of four lines:
 
     garage-lite update 1                        file type and format version
     <128 hex digits>                            Ed25519 signature of the first and third lines
-    {"version": "0.2.0", "date": ..., ...}      the manifest, as one line of JSON
-    garage-lite-0.2.0-amd64                     name of the file that follows, if any
+    {"version": "1.2.0", "date": ..., ...}      the manifest, as one line of JSON
+    garage-lite-1.2.0-amd64                     name of the file that follows, if any
 
 If the fourth line is empty, the release's files are in the same directory. Only the manifest is
 trusted. The fourth line merely selects one of its files, and a wrong name is detected by the file's
 hash.
 
-Unknown members of the manifest and unknown kinds of products are ignored. Version 0.2.0 refuses
-both a new member and a product with other members, so write neither into a header that it may read.
-
-The console cannot pass `--no-way-back`, so each program of a release has a second update file whose
-name ends in `.no-way-back.update`. Choosing that file is the confirmation. Its manifest states the
-oldest format that the version can keep during its trial, so that older versions accept it.
+Unknown members of the manifest and unknown kinds of products are ignored.
 """
 
 from __future__ import annotations
@@ -39,8 +34,6 @@ MANIFEST_NAME: Final = "garage-lite.update"
 PROGRAM: Final = "program"
 """The `form` of a single-file program."""
 PACKAGE: Final = "deb"
-NO_WAY_BACK: Final = ".no-way-back"
-"""Suffix of a program's name in the update file that confirms a change of the data format."""
 BAD_SIGNATURE: Final = (
     "The update's signature is not valid: the file was modified, or is not from the publisher of"
     " this program"
@@ -69,11 +62,11 @@ class ReleaseManifest:
     date: str
     """The release date, such as 2026-12-31."""
     format: int
-    """The data format that this version writes."""
+    """The data format that this version writes once its trial has ended."""
     reads: int
     """The oldest data format that this version can read."""
     since: str
-    """The oldest version that can be updated to this one."""
+    """The oldest version that can be updated to this one, or be its peer in a cluster."""
     products: tuple[Artifact, ...]
 
 
@@ -206,26 +199,10 @@ def _artifact(listed: object) -> Artifact | None:
     return None
 
 
-def select_artifact(
-    head: UpdateHeader,
-    installed: InstalledVersion,
-    *,
-    downgrade: bool = False,
-    no_way_back: bool = False,
-) -> Artifact:
-    """Return the file to install. Raises UpdateRefused if the update is incompatible.
-
-    `downgrade` confirms an older version. `no_way_back` confirms an irreversible change of the data
-    format.
-    """
+def select_artifact(head: UpdateHeader, installed: InstalledVersion) -> Artifact:
+    """Return the file to install. Raises UpdateRefused if the update is incompatible."""
     manifest = head.manifest
-    _check_versions(manifest, installed, downgrade, head.embedded_name.endswith(NO_WAY_BACK))
-    if manifest.format > installed.format and not no_way_back:
-        raise UpdateRefused(
-            f"Version {manifest.version} writes data that {installed.version} can't read, so there"
-            " is no way back once its trial has succeeded. Make a backup, then update with"
-            f" --no-way-back, or choose the file whose name ends in {NO_WAY_BACK}.update"
-        )
+    _check_versions(manifest, installed)
     of_this_form = [each for each in manifest.products if each.form == installed.form]
     carried = next((each for each in manifest.products if each.name == head.embedded_name), None)
     if carried is not None and carried.arch != installed.arch:
@@ -241,27 +218,20 @@ def select_artifact(
     raise UpdateRefused(f"This update has no file for {installed.arch}: it has {there}")
 
 
-def _check_versions(
-    manifest: ReleaseManifest, installed: InstalledVersion, downgrade: bool, hides_format: bool
-) -> None:
+def _check_versions(manifest: ReleaseManifest, installed: InstalledVersion) -> None:
     ours, theirs = version_key(installed.version), version_key(manifest.version)
     if theirs == ours:
         raise UpdateRefused(f"Version {manifest.version} is installed already")
-    if theirs < ours and not downgrade:
+    if theirs < ours:
         raise UpdateRefused(
-            f"Version {manifest.version} is older than the installed {installed.version};"
-            " --downgrade goes back to it"
+            f"Version {manifest.version} is older than the installed {installed.version}"
         )
-    if theirs < ours and hides_format:
-        raise UpdateRefused(
-            f"This file can't be used to go back. Choose the one without {NO_WAY_BACK} in its name"
-        )
-    if manifest.format < installed.format and not hides_format:
+    if manifest.format < installed.format:
         raise UpdateRefused(
             f"Version {manifest.version} can't read this node's data, which {installed.version}"
-            f" stores in format {installed.format}: there is no way back to it"
+            f" stores in format {installed.format}"
         )
-    if manifest.reads > installed.format or ours < version_key(manifest.since) and theirs > ours:
+    if manifest.reads > installed.format or ours < version_key(manifest.since):
         raise UpdateRefused(
             f"Version {manifest.version} requires version {manifest.since} or newer, but this is "
             f"{installed.version}: install an intermediate version first"

@@ -80,8 +80,7 @@ def copy_verified(
     """
     with _open_regular_file(f"{staging_dir}/{HEADER_FILE}") as stream:
         head = read_header(stream.read(HEADER_BYTES_MAX), *public_keys)
-    # Whether a new data format needs a confirmation is for the node to decide.
-    product = select_artifact(head, installed, no_way_back=True)
+    product = select_artifact(head, installed)
     with _open_regular_file(f"{staging_dir}/{PACKAGE_FILE}") as stream:
         download = UpdateDownload(files, product, target)
         try:

@@ -49,7 +49,7 @@ class TrialState(Enum):
     """The old version can still come back."""
     ABANDONED = "abandoned"
     """The launcher took a signal as a request to stop, and will neither promote nor roll back.
-    Launchers of data format 1 do that for SIGHUP too, which does not stop the node."""
+    A node that was started with SIGINT ignored misses that signal until it sets its handlers."""
     FINAL = "final"
 
 

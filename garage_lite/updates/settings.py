@@ -23,8 +23,6 @@ class UpdateSettings(NamedTuple):
     """Says when it is night for the owner. None stands for the machine's time zone."""
     tried: str = ""
     """The last version whose installation was begun. It is not begun again unless asked for."""
-    newest: str = ""
-    """The newest version that has run here. A downgrade from it is not undone automatically."""
 
 
 def load_settings(files: Files, directory: str) -> UpdateSettings:

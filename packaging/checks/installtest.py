@@ -471,7 +471,7 @@ def try_on(
 ) -> None:
     """Run all checks on one Debian release. Without a `key` to sign them, skip the updates.
 
-    `old` is the package of an earlier release.
+    `old` is the package of the previous release.
     """
     arch = ARCHITECTURES[package.stem.rpartition("_")[2]]
     with tempfile.TemporaryDirectory(prefix="garage-lite-install-") as name:
@@ -496,7 +496,7 @@ def try_on(
             for number, update in enumerate(("broken", "next", "last"), 1):
                 version = f"{freezing.version()}.{number}"
                 made = repacked(package, Path(name), version, BROKEN if update == "broken" else "")
-                _, signed = release.sign_files([made], key, version, since=release.FIRST_VERSION)
+                _, signed = release.sign_files([made], key, version)
                 shutil.copy(signed, root / "opt" / f"{update}.update")
         if old is not None:
             shutil.copy(old, root / "opt" / "released.deb")
@@ -514,7 +514,7 @@ def main() -> None:
     parser.add_argument("package", type=Path)
     parser.add_argument("--suite", choices=SUITES, action="append")
     parser.add_argument("--key", type=Path, help="of the package's updates")
-    parser.add_argument("--old", type=Path, help="an earlier release's package, to update from")
+    parser.add_argument("--old", type=Path, help="the previous release's package, to update from")
     parser.add_argument("--cache", action="store_true", help="reuse a Debian of up to a week ago")
     arguments = parser.parse_args()
     roots.require_root()

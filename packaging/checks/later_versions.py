@@ -56,7 +56,7 @@ def publish(package: Path, key: Path, folder: Path, version: str, *, starts: boo
     made = folder / f"garage-lite_{version}_{end}"
     environment.run(["dpkg-deb", "-Zgzip", "-z1", "--build", "--root-owner-group", tree, made])
     shutil.rmtree(tree)
-    release.sign_files([made], key, version, since=release.FIRST_VERSION)
+    release.sign_files([made], key, version)
 
 
 @contextlib.contextmanager

@@ -34,7 +34,7 @@ def build_next(program: Path, key: Path, clone: Path) -> Path:
     options = ("binary", "--arch", arch, "--update-key", f"{key}.pub")
     environment.run(["/usr/bin/python3", "packaging/build.py", *options], cwd=clone)
     built = clone / "dist" / f"garage-lite-{VERSION}-{arch}"
-    _, update = release.sign_files([built], key, VERSION, since=release.FIRST_VERSION)
+    _, update = release.sign_files([built], key, VERSION)
     return update
 
 

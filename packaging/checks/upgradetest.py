@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Test that a box of an earlier release reaches this version: by an update, and with a new card.
+"""Test that a box of the previous release reaches this version: by an update, and with a new card.
 
-    python3 packaging/check.py upgradetest OLD/garage-lite-0.5.0-amd64.img.xz \\
+    python3 packaging/check.py upgradetest OLD/garage-lite-0.6.0-amd64.img.xz \\
         dist/release/garage-lite-0.7.0-amd64.img.xz
 
 In QEMU, the earlier image is set up with files, alerts, a domain and a friend. The console then

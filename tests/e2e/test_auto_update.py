@@ -5,7 +5,6 @@ import json
 import pytest
 from playwright.sync_api import expect
 
-from garage_lite.core.lsm.manifest import FORMAT
 from tests.e2e.appliance import Appliance
 from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.overview_page import problem
@@ -13,6 +12,7 @@ from tests.updates.programs import NEW, OLD, make_program
 from tests.updates.releases import serving_releases
 
 pytestmark = pytest.mark.timeout(600)
+NO_NIGHT = {"services/auto_update/rules.py": [("range(2, 5)", "range(0)")]}
 
 
 def look(page, name):
@@ -36,8 +36,10 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
     box, broken = Appliance(tmp_path), tmp_path / "broken"
     broken.write_text("#!/bin/sh\necho a library is missing\n")
     with serving_releases() as releases, opened(browser, timezone_id="Asia/Tokyo") as (page, _):
-        releases.publish(broken, NEW, format=FORMAT + 1)
-        box.program = (str(make_program(tmp_path / "old", OLD, releases.built_in())),)
+        releases.publish(broken, NEW)
+        box.program = (
+            str(make_program(tmp_path / "old", OLD, {**releases.built_in(), **NO_NIGHT})),
+        )
         box.start()
         try:
             page.goto(f"{box.url}/setup#c={box.setup_code()}")
@@ -54,7 +56,7 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
 
             page.goto(f"{box.url}/#/settings/system")
             card = page.locator("section", has_text="Automatic updates")
-            expect(card).to_contain_text("only when you confirm it")
+            expect(card).to_contain_text("It will be installed at night")
             page.goto(f"{box.url}/#/overview")
             expect(page.get_by_role("heading", name="Overview")).to_be_visible()
             expect(problem(page, f"{NEW} is available")).to_be_visible()
@@ -66,7 +68,6 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
             look(page, "updates-offer")
             card.get_by_role("button", name="Install now").click()
             dialog = page.get_by_role("dialog")
-            dialog.get_by_role("checkbox").check()
             dialog.locator("[type=password]").fill(PASSWORD)
             dialog.get_by_role("button", name="Install", exact=True).click()
             expect(card).to_contain_text("a library is missing")

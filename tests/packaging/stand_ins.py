@@ -12,6 +12,7 @@ import publishing
 import release
 from builders import changelog, freezing, inventory, roots
 from builders.licences import Component
+from garage_lite.core.wire import hello
 from garage_lite.updates.program import own_architecture
 
 OWNER = "release@example.org"
@@ -54,6 +55,10 @@ class Publishing:
             run(["true"] if command[:2] == ["git", "archive"] else command, **options)
 
         monkeypatch.setattr(environment, "run", without_the_source)
+
+    def follows(self, version):
+        """Make `version` the previous release that the source states from now on."""
+        self._monkeypatch.setattr(hello, "PREVIOUS_VERSION", version)
 
     def key(self, name) -> Path:
         if not (file := self.directory / f"{name}.key").exists():

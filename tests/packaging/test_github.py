@@ -269,7 +269,7 @@ def test_a_box_outlasts_a_stopped_schedule_and_takes_each_step(owner, tmp_path):
         assert "update_failed" not in node.cli("json-api", "ListClusterTroubles")
 
         owner.tag("90.2")
-        owner.stored["vars.SINCE"] = "90.2"
+        owner.tree.follows("90.2")
         owner.tag("90.3")
         assert "Earlier versions" in owner.server.latest()["body"]
         for count, version in enumerate(("90.2", "90.3"), 1):

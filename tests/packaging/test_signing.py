@@ -19,6 +19,7 @@ from garage_lite.core.lsm import manifest as data_format
 from garage_lite.updates.feed import DAY_SECONDS
 from garage_lite.updates.manifest import MANIFEST_NAME, parse_header, read_header
 from tests.packaging.stand_ins import OWNER, Publishing, gnupg, make_gpg_key
+from tests.release.archives import PREVIOUS_RELEASE, version_of
 from tests.updates.releases import serving_releases
 
 pytestmark = pytest.mark.tier("slow")
@@ -90,9 +91,11 @@ def test_building_needs_no_secret_and_signing_only_gnupg(publisher, tmp_path, mo
 def test_a_release_keeps_only_the_steps_that_nodes_need(publisher, monkeypatch):
     publisher.release("1")
     assert versions(publisher.release("2")) == ["2"]
+    publisher.follows("3")
     with pytest.raises(SystemExit, match="no node could get to 3"):
-        publisher.release("4", "--since=3")
-    assert versions(publisher.release("3", "--since=1")) == ["2", "3"]
+        publisher.release("4")
+    publisher.follows("2")
+    assert versions(publisher.release("3")) == ["2", "3"]
     monkeypatch.setattr(data_format, "FORMAT", 3)
     assert versions(publisher.release("4")) == ["2", "4"]
     monkeypatch.setattr(data_format, "FORMAT_MIN", 3)
@@ -109,12 +112,19 @@ def test_a_release_keeps_only_the_steps_that_nodes_need(publisher, monkeypatch):
         server.files[name] = package
         folder = publisher.release("5")
     assert versions(folder) == versions(publisher.release("5")) == ["2", "4", "5"]
-    assert parse_header((folder / MANIFEST_NAME).read_bytes()).manifest.version == "2"
+    assert parse_header((folder / MANIFEST_NAME).read_bytes()).manifest.version == "5"
     update = (folder / f"{name}.update").read_bytes()
     head = read_header(update, *feed_of(folder).keys[0])
     assert (head.embedded_name, update[head.length :]) == (name, package)
     current, earlier = (folder / "index.html").read_text().split("Earlier versions")
     assert name in earlier and name not in current
+
+
+def test_a_first_list_requires_the_previous_release_and_says_so(publisher, capsys):
+    (listed,) = feed_of(publisher.release("90")).releases
+    previous = version_of(PREVIOUS_RELEASE)
+    assert listed.manifest.since == previous
+    assert f"nodes older than {previous} must be updated by hand" in "".join(capsys.readouterr())
 
 
 def test_only_the_offline_key_changes_keys(publisher):
@@ -133,7 +143,7 @@ def test_only_the_offline_key_changes_keys(publisher):
     publisher.keys = ("everyday", "offline")
     with pytest.raises(SystemExit, match="can't be used again"):
         publisher.release("4", offline)
-    publisher.keys = ("offline", "last")  # The way that version 0.2.0 describes.
+    publisher.keys = ("offline", "last")  # The offline key becomes the everyday one.
     assert len(feed_of(publisher.release("4")).keys) == 3
 
 

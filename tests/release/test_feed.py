@@ -1,10 +1,10 @@
-"""A node of version 0.2.0 sleeps through releases and changes of keys, and then catches up."""
+"""A node of the previous release sleeps through releases and changes of keys, and catches up."""
 
 import pytest
 
 from garage_lite.updates.manifest import MANIFEST_NAME
 from tests.packaging.stand_ins import Publishing, gnupg
-from tests.release.released_code import shared_tree
+from tests.release.archives import PREVIOUS_RELEASE, version_of
 from tests.support.waiting import until
 from tests.updates.programs import KEY, QUICK, ROOT, Box, make_program
 from tests.updates.releases import serving_releases
@@ -23,7 +23,7 @@ def publisher(tmp_path, monkeypatch):
         yield Publishing(tmp_path, monkeypatch)
 
 
-def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, tmp_path_factory):
+def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, released_tree):
     def program(file, version, everyday, offline, tree=ROOT):
         built_in = [
             (bytes(KEY.verify_key).hex(), everyday),
@@ -49,22 +49,26 @@ def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, tmp_
         publisher.key(name).with_suffix(".key.pub").read_text().strip() for name in publisher.keys
     ]
     with serving_releases() as server:
-        node.install(
-            program(tmp_path / "old", "0.2.0", *public, shared_tree("cd694862", tmp_path_factory))
-        )
+        previous = version_of(PREVIOUS_RELEASE)
+        node.install(program(tmp_path / "old", previous, *public, released_tree))
         node.start()
         try:
             node.lay_out()
             node.create_key("kept")
+            publisher.follows("0.1")
+            publisher.release(previous)
+            publisher.follows(previous)
             publish(publisher.release("90.1"))
             assert "90.1" in node.cli("auto-update", "check")
             publisher.release("90.2")
             publisher.keys = ("second everyday", "offline")
-            publisher.release("90.3", offline, "--since=90.1")
+            publisher.follows("90.1")
+            publisher.release("90.3", offline)
             publisher.keys = ("third everyday", "second offline")
             publisher.release("90.4", offline)
             before = (publisher.release("90.5") / MANIFEST_NAME).read_bytes()
-            publish(publisher.release("90.6", "--since=90.5"))
+            publisher.follows("90.5")
+            publish(publisher.release("90.6"))
 
             node.cli("auto-update", "set", "install")
             until(lambda: node.log.read_text().count("has replaced") == 4, 600, log=node.log_tail)

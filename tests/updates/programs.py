@@ -82,11 +82,13 @@ QUICK = {
     )
 }
 """Source changes that shorten the waiting times in tests."""
-HOLD = """\
-        while os.path.exists(sys.executable + "-hold") and self.{}(0.05) is None:
+_STEADY = "        if self._read_status(STEADY_SECONDS)"
+_HOLD = """\
+        while os.path.exists(sys.executable + "-hold") and self._read_status(0.05) is None:
             pass
 """
-"""Launcher code that prolongs a trial while `ProgramNode.hold_file` exists."""
+HELD_TRIAL = {"updates/launcher.py": (*QUICK["updates/launcher.py"], (_STEADY, _HOLD + _STEADY))}
+"""Like QUICK, but the launcher prolongs a trial while `ProgramNode.hold_file` exists."""
 Changes = Mapping[str, Sequence[tuple[str, str]]]
 
 

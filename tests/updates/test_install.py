@@ -7,11 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.updates.install import SPARE_BYTES, Installation
-from garage_lite.updates.manifest import MAGIC
 from garage_lite.updates.plan import (
     TRIES_MAX,
     StartupAction,
@@ -92,29 +90,6 @@ def test_the_old_version_is_kept_and_nothing_else() -> None:
     files = box()
     updated(files, works=True)
     assert content(files) == NEW and content(files, f"{PATH}.old") == OLD
-    assert files.names("/bin") == ["garage-lite", "garage-lite.old", "garage-lite.update-0.2.0"]
-
-
-@pytest.mark.parametrize("works", [True, False])
-@pytest.mark.parametrize("download", [MAGIC + NEW, MAGIC.ljust(512), b"", b"<h1>Not found</h1>"])
-def test_a_download_with_the_programs_name_is_left_alone(download: bytes, works: bool) -> None:
-    files = box()
-    replace_whole(files, "/bin", "garage-lite.update", download)
-    assert not files.exists(Installation(files, PATH).record_path)
-    updated(files, works)
-    Installation(files, PATH).clear()
-    assert content(files, f"{PATH}.update") == download
-
-
-@pytest.mark.parametrize("works", [True, False])
-def test_the_record_of_a_release_is_followed_where_that_release_reads_it(works: bool) -> None:
-    files = box()
-    take(Installation(files, PATH))
-    replace_whole(files, "/bin", "garage-lite.update", encode(UpdateRecord("0.2.0")))
-    assert started(files, works) == ("0.2.0" if works else "0.1.0")
-    if not works:
-        assert decode(content(files, f"{PATH}.update")).stage is UpdateStage.FAILED
-        updated(files, works=True)
     assert files.names("/bin") == ["garage-lite", "garage-lite.old", "garage-lite.update-0.2.0"]
 
 

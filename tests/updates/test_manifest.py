@@ -101,7 +101,7 @@ def test_the_file_for_this_machine_is_chosen() -> None:
         (MANIFEST, "", replace(HERE, arch="armhf"), "no file for armhf: it has amd64, arm64"),
         (MANIFEST, "", replace(HERE, version="0.2.0"), "is installed already"),
         (MANIFEST, "", replace(HERE, version="0.3.0"), "is older than the installed 0.3.0"),
-        (replace(MANIFEST, format=2), "", HERE, "there is no way back"),
+        (MANIFEST, "", replace(HERE, format=2), "can't read this node's data"),
         (replace(MANIFEST, format=3, reads=2), "", HERE, "an intermediate version first"),
         (replace(MANIFEST, since="0.1.5"), "", HERE, "an intermediate version first"),
     ],
@@ -113,20 +113,5 @@ def test_what_does_not_fit_is_refused(
         select_artifact(UpdateHeader(manifest, carried, 0), installed)
 
 
-def test_the_file_that_confirms_a_new_format_suits_every_older_version() -> None:
-    product = replace(AMD64, name=f"{AMD64.name}.no-way-back")
-    head = UpdateHeader(replace(MANIFEST, products=(product,)), product.name, 0)
-    assert select_artifact(head, HERE) == select_artifact(head, replace(HERE, format=2)) == product
-    with pytest.raises(UpdateRefused, match="can't be used to go back"):
-        select_artifact(head, replace(HERE, version="0.3.0"), downgrade=True)
-    with pytest.raises(UpdateRefused, match="has no file"):  # the name is not a signed one
-        select_artifact(UpdateHeader(MANIFEST, product.name, 0), replace(HERE, format=2))
-
-
-def test_a_requested_downgrade_must_still_read_the_data_format() -> None:
-    newer = replace(HERE, version="0.3.0")
-    assert select_artifact(UpdateHeader(MANIFEST, "", 0), newer, downgrade=True) == AMD64
-    with pytest.raises(UpdateRefused, match="can't read this node's data"):
-        select_artifact(UpdateHeader(MANIFEST, "", 0), replace(newer, format=2), downgrade=True)
-    forward = UpdateHeader(replace(MANIFEST, format=2), "", 0)
-    assert select_artifact(forward, HERE, no_way_back=True) == AMD64
+def test_a_new_data_format_is_accepted_if_the_release_reads_the_stored_one() -> None:
+    assert select_artifact(UpdateHeader(replace(MANIFEST, format=2), "", 0), HERE) == AMD64

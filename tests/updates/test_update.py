@@ -17,7 +17,7 @@ from selftest import family
 from tests.support.process import has_ended
 from tests.support.waiting import until
 from tests.updates.programs import (
-    HOLD,
+    HELD_TRIAL,
     NEW,
     OLD,
     QUICK,
@@ -43,9 +43,7 @@ HANGING: Changes = {
 def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Provide a folder with all versions and their update files."""
     directory = tmp_path_factory.mktemp("release")
-    steady = "        if self._read_status(STEADY_SECONDS)"
-    holding = [*QUICK["updates/launcher.py"], (steady, HOLD.format("_read_status") + steady)]
-    make_program(directory / "old", OLD, {"updates/launcher.py": holding})
+    make_program(directory / "old", OLD, HELD_TRIAL)
     make_update(make_program(directory / "new", NEW), NEW)
     make_update(make_program(directory / "newest", NEWEST), NEWEST)
     make_update(make_program(directory / "broken", NEW, {**QUICK, **BROKEN}), NEW)
@@ -137,10 +135,10 @@ def test_a_kill_ends_the_new_version_too(node: ProgramNode, release: Path) -> No
     node.process.kill()
     until(lambda: has_ended(new_version), 30)
     node.kill()
-    (node.directory / "garage-lite.update").write_bytes(bytes(512))
+    (node.directory / "garage-lite.update-state").write_bytes(bytes(512))
     node.start()
     assert node.running_version() == OLD
-    assert "garage-lite.update is damaged; running 0.1.0" in node.log.read_text()
+    assert "garage-lite.update-state is damaged; running 0.1.0" in node.log.read_text()
     node.stop()
 
 

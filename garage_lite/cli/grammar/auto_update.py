@@ -26,7 +26,6 @@ COMMANDS: Final = (
     command(
         "auto-update install",
         "Install the newest release as soon as the cluster allows it",
-        flag("--no-way-back", "Allow a version that changes the data format"),
         run="remote.auto_update:install",
     ),
 )

@@ -90,8 +90,6 @@ COMMANDS: Final = (
     command(
         "update",
         "Install a new version, and roll back if it fails to start",
-        flag("--downgrade", "Allow an older version"),
-        flag("--no-way-back", "Allow a version that can't be rolled back"),
         Positional(
             "SOURCE", "An .update file, or a folder or https URL that contains one", kind="file"
         ),

@@ -109,12 +109,7 @@ def _download(context: Context, installation: Installation, node: NodeProcess | 
         header = _next_header(beginning, installed) if is_feed(beginning) else beginning
         head = read_header(header, PUBLIC_KEY, SECOND_KEY)
         version = head.manifest.version
-        product = select_artifact(
-            head,
-            installed,
-            downgrade=context.values["downgrade"],
-            no_way_back=context.values["no_way_back"],
-        )
+        product = select_artifact(head, installed)
         print(f"Version {version} of {head.manifest.date}: the signature is valid.", flush=True)
         download = installation.start_download(
             product, version, in_use="" if node is None else node.file

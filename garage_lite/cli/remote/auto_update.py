@@ -45,9 +45,7 @@ async def install(context: Context, api: Api) -> int:
     if is_expired and found["error"]:
         print_error(printable(found["error"]))
     version = found["available"]["version"]
-    await api.on_node(
-        ops.InstallUpdate({"version": version, "noWayBack": context.values["no_way_back"]})
-    )
+    await api.on_node(ops.InstallUpdate({"version": version}))
     print(f"The node will install version {version}. See `garage-lite auto-update status`.")
     return 0
 
@@ -75,8 +73,6 @@ def _print_status(context: Context, found: UpdateStatus) -> int:
             *(_system_rows(system) if system else ()),
         ]
     )
-    if release and release["needsConfirmation"]:
-        print(translate("en", "update.needs_confirmation"))
     if found["waitingFor"]:
         print(translate("en", f"update.wait_{found['waitingFor']}"))
     elif found["updating"] and not (system and system["kernelOnTrial"]):

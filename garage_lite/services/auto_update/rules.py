@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.updates.manifest import (
-    NO_WAY_BACK,
     Artifact,
     InstalledVersion,
     read_header,
@@ -41,7 +40,6 @@ class Wait(StrEnum):
     UNHEALTHY = "unhealthy"
     OTHER_UPDATE = "other_update"
     FAILED_ELSEWHERE = "failed_elsewhere"
-    DOWNGRADED = "downgraded"
     STARTED = "started"
     """This and the next two only put off the restart for a system update."""
     JOB = "job"
@@ -55,7 +53,6 @@ class Release(NamedTuple):
     date: str
     product: Artifact | None
     """None if this node can't install the release. `refusal` then says why."""
-    needs_confirmation: bool = False
     refusal: str | None = None
 
 
@@ -66,14 +63,10 @@ def newer_release(
     if version_key(manifest.version) <= version_key(installed.version):
         return None
     try:
-        product = select_artifact(
-            read_header(listed.header, *built_in), installed, no_way_back=True
-        )
+        product = select_artifact(read_header(listed.header, *built_in), installed)
     except UpdateRefused as refused:
         return Release(manifest.version, manifest.date, None, refusal=refused.message)
-    # The header of a confirming file is signed too, and understates the format.
-    is_final = manifest.format > installed.format or product.name.endswith(NO_WAY_BACK)
-    return Release(manifest.version, manifest.date, product, is_final)
+    return Release(manifest.version, manifest.date, product)
 
 
 def is_night(now_ms: int, utc_offset_ms: int) -> bool:
@@ -83,11 +76,8 @@ def is_night(now_ms: int, utc_offset_ms: int) -> bool:
 def wait_for_peers(
     statuses: Sequence[UpdateStatus], errors: Sequence[str], version: str | None
 ) -> Wait | None:
-    """Judge the other nodes' responses to GetUpdateStatus. `version` must not have failed there.
-
-    A release without that operation never updates by itself, so it needs no turn.
-    """
-    if any("NoSuchEndpoint" not in error for error in errors):
+    """Judge the other nodes' responses to GetUpdateStatus. `version` must not have failed there."""
+    if errors:
         return Wait.UNHEALTHY
     if any(each["updating"] for each in statuses):
         return Wait.OTHER_UPDATE

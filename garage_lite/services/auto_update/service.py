@@ -6,7 +6,6 @@ A restart or a change of the mode cancels an installation that the owner asked f
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -30,7 +29,7 @@ from garage_lite.system import offset_ms
 from garage_lite.updates import key, package
 from garage_lite.updates.feed import next_release, read_feed
 from garage_lite.updates.freshness import Seen, Stale, Staleness, judge, load_seen, save_seen
-from garage_lite.updates.manifest import PROGRAM, InstalledVersion, version_key
+from garage_lite.updates.manifest import PROGRAM, InstalledVersion
 from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
@@ -185,7 +184,7 @@ class AutoUpdate:
     ) -> None:
         self._clock, self._entropy = clock, entropy
         self._updater, self._runner, self._reason_to_wait = updater, runner, reason_to_wait
-        self._is_on_trial, self._was_on_trial = is_on_trial, False
+        self._is_on_trial = is_on_trial
         self._final_by_s = self._after(TRIAL_SECONDS_MAX)
         self._scheduler = Scheduler(runner, self._next_job)
         self._saving = asyncio.Lock()
@@ -222,8 +221,6 @@ class AutoUpdate:
 
     async def stop(self) -> None:
         await self._scheduler.stop()
-        if self._was_on_trial:  # This may be the restart for a downgrade.
-            await self._note_own_version()
 
     # --- what the owner sees
 
@@ -257,8 +254,8 @@ class AutoUpdate:
             return None
         if self._release is None or (self._failed and self._failed[0] == self._release.version):
             return self._failed
-        version, settings = self._release.version, self._settings
-        return (version, INTERRUPTED) if settings.tried == version != settings.newest else None
+        version = self._release.version
+        return (version, INTERRUPTED) if self._settings.tried == version else None
 
     def status(self) -> ServiceStatus:
         """Return the service's members of GetUpdateStatus."""
@@ -280,7 +277,6 @@ class AutoUpdate:
             found["available"] = {
                 "version": release.version,
                 "date": release.date,
-                "needsConfirmation": release.needs_confirmation,
                 "refusal": release.refusal,
             }
         return found
@@ -302,7 +298,7 @@ class AutoUpdate:
         self._is_checking = True
         self._scheduler.wake()
 
-    def install(self, version: str, *, no_way_back: bool) -> None:
+    def install(self, version: str) -> None:
         """Install the release as soon as it is this node's turn. Raises UpdateRefused."""
         release = self._release
         if release is None or release.version != version:
@@ -311,14 +307,6 @@ class AutoUpdate:
             )
         if release.refusal:
             raise UpdateRefused(release.refusal)
-        if release.needs_confirmation and not no_way_back:
-            raise UpdateRefused(
-                coded(
-                    "update.confirm",
-                    "This version changes the data format, so there is no way back once it has"
-                    " started. Make a backup, then confirm with --no-way-back.",
-                )
-            )
         self._requested, self._install_at_s, self._wait, self._error = version, 0, None, None
         self._failures = self._failures.without_install_problem()
         self._scheduler.wake()
@@ -357,14 +345,12 @@ class AutoUpdate:
         return self._requested == release.version or (
             self._settings.mode == "install"
             and not self._stale
-            and not (release.refusal or release.needs_confirmation or self._failure())
+            and not (release.refusal or self._failure())
         )
 
     def _wait_unless_requested(self) -> Wait | None:
         if self._requested:
             return None
-        if self._release and self._release.version == self._settings.newest:
-            return Wait.DOWNGRADED
         if (now_ms := self._runner.trusted_now_ms()) is None:
             return Wait.CLOCK
         minutes = self._settings.utc_offset_minutes
@@ -373,8 +359,6 @@ class AutoUpdate:
 
     async def _next_job(self, trusted_now_ms: int | None) -> Job | float:
         self._failed = await asyncio.to_thread(self._updater.last_failure)
-        if self._was_on_trial:
-            await self._note_own_version()
         now_s, release = self._after(), self._release
         if self._is_checking or (self._settings.mode != "off" and now_s >= self._check_at_s):
             self._is_checking = True
@@ -385,22 +369,7 @@ class AutoUpdate:
             return Job("Update", work, self._end_install, expected=(OSError,))
         return POLL_SECONDS
 
-    async def _note_own_version(self) -> None:
-        """A version on trial is noted later, so that its failure cannot pass for a downgrade."""
-        self._was_on_trial = self._is_on_trial()
-        if self._was_on_trial:
-            return
-        with contextlib.suppress(UpdateRefused):  # No version is noted yet.
-            if version_key(self._settings.newest) >= version_key(__version__):
-                return
-        try:
-            await self._save(newest=__version__)
-        except StorageFailed as error:
-            log.warning("Automatic updates: %s", error.message)
-
     async def _check(self) -> None:
-        if self._settings.mode != "off":
-            await self._note_own_version()
         form = self._updater.method().form
         installed = InstalledVersion(__version__, FORMAT, own_architecture(), form)
         found, header, stale = await self._checker.check(installed, self._runner.trusted_now_ms())

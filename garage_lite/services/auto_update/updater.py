@@ -305,7 +305,7 @@ async def _receive(
             " instead"
         )
     installed = InstalledVersion(__version__, FORMAT, own_architecture(), method.form)
-    product = select_artifact(head, installed, no_way_back=method.form == PACKAGE)
+    product = select_artifact(head, installed)
     if not head.embedded_name:
         raise UpdateRefused("This file only describes an update. Choose the larger file.")
     version = head.manifest.version

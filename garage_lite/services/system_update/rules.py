@@ -86,7 +86,7 @@ def kernel_to_try(facts: Facts, running: str) -> str | None:
 
 
 def wait_for_systems(statuses: Sequence[UpdateStatus], kernel: str | None) -> Wait | None:
-    """Judge the other flashed boxes. Older releases and other installations report no system."""
+    """Judge the other flashed boxes. Other installations report no system."""
     systems = [system for each in statuses if (system := each.get("system"))]
     failed = [kernel_number(each["failedKernel"] or "") for each in systems]
     if kernel and kernel_number(kernel) in failed:

@@ -127,44 +127,11 @@ async def test_a_failed_version_is_reported_and_repeated_only_on_request(box, re
     await box.after(24)
     assert box.installed == ["99.0"] and "99.0 is not tried again" in box.service.problem()
     assert box.service.available() is None
-    box.service.install("99.0", no_way_back=False)
+    box.service.install("99.0")
     await box.after(12)
     box.publish("99.1")
     await box.after(12)
     assert box.installed == ["99.0", "99.0", "99.1"]
-
-
-@pytest.mark.parametrize("was_automatic", [True, False])
-async def test_a_downgrade_is_no_failure_and_is_not_undone(box, monkeypatch, was_automatic):
-    if was_automatic:
-        await box.after()
-        assert box.installed.pop() == "99.0"
-    for version in ("99.0", "98.0"):
-        monkeypatch.setattr(service, "__version__", version)
-        await box.restart()
-        status = await box.after(24)
-    assert status["waitingFor"] == "downgraded" and not (box.installed or box.service.problem())
-    box.service.install("99.0", no_way_back=False)
-    await box.after()
-    box.publish("99.1")
-    await box.after(24)
-    assert box.installed == ["99.0", "99.1"]
-
-
-@pytest.mark.parametrize("passes", ["and runs on", "and stops at once", False])
-async def test_only_a_version_that_passed_its_trial_counts_as_downgraded(box, monkeypatch, passes):
-    await box.after()
-    (box.directory / "trial").touch()
-    monkeypatch.setattr(service, "__version__", "99.0")
-    await box.restart()
-    await box.after()
-    (box.directory / "trial").unlink()
-    if passes:
-        await (box.after() if passes == "and runs on" else box.service.stop())
-    monkeypatch.setattr(service, "__version__", "98.0")
-    await box.restart()
-    assert (await box.after(24))["waitingFor"] == ("downgraded" if passes else None)
-    assert box.service.failed_version() == (None if passes else "99.0")
 
 
 async def test_a_trial_that_does_not_end_is_reported(box):
@@ -186,17 +153,19 @@ async def test_a_program_that_cannot_replace_itself_promises_no_update(box, monk
     assert f"can't write to {box.directory}/gone," in status["available"]["refusal"]
     assert not status["waitingFor"] and box.service.problem() == status["available"]["refusal"]
     with pytest.raises(UpdateRefused, match="can't write"):
-        box.service.install("99.0", no_way_back=False)
+        box.service.install("99.0")
 
 
-async def test_a_new_data_format_needs_a_confirmation(box):
+async def test_a_release_with_a_new_data_format_installs_by_itself(box):
     box.publish("99.0", format=FORMAT + 1)
-    assert (await box.after())["available"]["needsConfirmation"] and not box.installed
-    with pytest.raises(UpdateRefused, match="no way back"):
-        box.service.install("99.0", no_way_back=False)
-    box.service.install("99.0", no_way_back=True)
     await box.after()
     assert box.installed == ["99.0"]
+
+
+async def test_a_release_that_cannot_open_the_stored_format_is_refused(box):
+    box.publish("99.0", format=FORMAT + 2, reads=FORMAT + 1)
+    assert "intermediate version" in (await box.after())["available"]["refusal"]
+    assert not box.installed
 
 
 async def test_a_withdrawn_or_foreign_release_is_not_installed(box):
@@ -307,7 +276,7 @@ async def test_the_release_of_an_expired_list_is_installed_only_on_request(box):
     status = await box.after(HALF_A_YEAR)
     assert "expired on 1970-06-30" in box.service.problem() == status["error"]
     assert box.service.available() == "99.0" and not (box.installed or status["checkedAt"])
-    box.service.install("99.0", no_way_back=False)
+    box.service.install("99.0")
     await box.after()
     assert box.installed == ["99.0"]
 
@@ -406,7 +375,7 @@ async def test_no_failure_of_the_server_is_final(box, mode, name):
     await box.service.change(mode, None)
     if mode == "notify":
         await box.after()
-        box.service.install("99.0", no_way_back=False)
+        box.service.install("99.0")
     for fault in FAULTS:
         response = fault.replace(b"PORT", b"%d" % box.releases.server_port)
         box.releases.responses = {name: response, "new.deb": response}
@@ -425,7 +394,7 @@ async def test_a_request_outlasts_a_stale_cache(box):
     box.hours += 1
     current = serve(box, release(box, "99.0"))
     await box.after()
-    box.service.install("99.0", no_way_back=False)
+    box.service.install("99.0")
     box.releases.files[MANIFEST_NAME] = older
     assert (await box.after())["staleList"] == "older" and not box.installed
     box.releases.files[MANIFEST_NAME] = current
@@ -520,7 +489,8 @@ async def test_a_package_is_on_trial_until_its_installer_has_decided(box, monkey
 @pytest.mark.parametrize(
     ("peer", "errors", "wait"),
     [
-        ({"failed": {"version": "98.0"}}, ["NoSuchEndpoint: an older release"], None),
+        ({"failed": {"version": "98.0"}}, [], None),
+        ({}, ["NoSuchEndpoint (404): no such operation"], Wait.UNHEALTHY),
         ({}, ["The node is not connected."], Wait.UNHEALTHY),
         ({"updating": True}, [], Wait.OTHER_UPDATE),
         ({"uptimeSecs": 20}, [], Wait.OTHER_UPDATE),

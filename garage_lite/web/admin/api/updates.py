@@ -12,8 +12,6 @@ class UpdateStatusAvailable(TypedDict):
     """Its version"""
     date: str
     """Its release date"""
-    needsConfirmation: bool
-    """Whether it changes the data format"""
     refusal: str | None
     """Why this node cannot install it"""
 
@@ -83,7 +81,7 @@ class UpdateStatus(TypedDict):
     requested: bool
     """Whether InstallUpdate is pending"""
     waitingFor: str | None
-    """night, clock, backup, unhealthy, other_update, failed_elsewhere or downgraded"""
+    """night, clock, backup, unhealthy, other_update or failed_elsewhere"""
     updating: bool
     """Whether the node is asking for its turn, downloading, installing, stopping or on trial"""
     failed: UpdateStatusFailed | None
@@ -114,5 +112,3 @@ class LocalInstallUpdateRequest(TypedDict):
 
     version: str
     """The version that the last check found"""
-    noWayBack: NotRequired[bool]
-    """Confirms a change of the data format"""

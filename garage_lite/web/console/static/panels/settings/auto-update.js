@@ -1,7 +1,7 @@
 // Automatic updates: the owner's choice, the release that this node has found, and why it waits.
 import { onNode, read, useQuery } from "../../api.js";
 import { AsyncButton } from "../../parts/async-button.js";
-import { Check, FormDialog, Password } from "../../parts/dialog.js";
+import { FormDialog, Password } from "../../parts/dialog.js";
 import { Notice } from "../../parts/status.js";
 import { reloadAfter, withToast } from "../../parts/toasts.js";
 import { dateTime, serverText, t } from "../../texts.js";
@@ -54,19 +54,17 @@ function releasePage(releaseUrl, version) {
 }
 
 function Release({ status: { releaseUrl, available, waitingFor, updating, requested, error }, reload }) {
-  const { version, needsConfirmation, refusal } = available;
+  const { version, refusal } = available;
   const [confirming, setConfirming] = useState(false);
-  const install = ({ password }) =>
-    onNode("self", "InstallUpdate", { version, noWayBack: needsConfirmation }, password);
+  const install = ({ password }) => onNode("self", "InstallUpdate", { version }, password);
   const isBusy = updating || (requested && !error);
   const note = refusal ? serverText(refusal) : waitingFor ? t(`update.wait_${waitingFor}`)
-    : isBusy ? t("update.running") : needsConfirmation && t("update.needs_confirmation");
+    : isBusy && t("update.running");
   const button = !refusal && !isBusy && html`<button class="button small" onClick=${() => setConfirming(true)}>${t("update.now")}</button>`;
   const changes = html`<a href=${releasePage(releaseUrl, version)} target="_blank" rel="noreferrer">${t("update.changes")}</a>`;
   return html`<${Notice} action=${button}>${t("alert.update_available.text", { version })} ${note} ${changes}<//>
     ${confirming && html`<${FormDialog} title=${t("update.ready", { version })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${install} reload=${reload}>
       <p>${t("update.now_hint")} ${t("update.goes_back")}</p>
       <p>${changes}</p>
-      ${needsConfirmation && html`<${Check} label=${t("update.no_way_back")} required />`}
       <${Password} /><//>`}`;
 }

@@ -1,25 +1,22 @@
-"""A release starts on what renames, limited rights, thumbnails, jobs and logins have stored.
-It reads every version, and gives nobody more."""
+"""After a failed trial, the previous release starts on what renames, limited rights, thumbnails,
+jobs and logins have stored meanwhile. It reads every version, and gives nobody more."""
 
 import re
 from urllib.parse import urlsplit
 
-import pytest
-
 from tests.release.answers import send
-from tests.release.archives import releases_from
 from tests.release.dataset import noise
 from tests.release.features import FeatureDataset
 from tests.release.nodes import ROOT, TreeNode
-from tests.release.released_code import shared_tree
 from tests.support.thumbnail_images import jpeg
 from tests.support.waiting import until
 from tests.web.console.visitor import new_member
 
-LEVEL_3_RELEASE = "cd694862"
-"""It has accounts, but no folder jobs, and no links that follow a rename."""
-JOB_DROPPING_RELEASE = "b6d50217"
-"""It deletes the record of a job with a field that it doesn't know, such as a move's `seen`."""
+ON_TRIAL = """
+import os
+os.environ["GARAGE_LITE_LAUNCHER"] = ":/dev/null"
+"""
+"""Makes the node believe in a launcher that never promotes it."""
 HOLD = """
 import asyncio
 from garage_lite.core.workers.folders.tasks import Transfer
@@ -125,59 +122,41 @@ def check_limits(family):
         assert not any(family.may_remove(user, f"{folder}new") for folder in folders)
 
 
-def repeat_dropped_move(family):
-    """Check that the move has stopped with each file under one name, and start it again."""
-    assert "running" not in [job["state"] for job in family.ada.ask("GET", "/api/jobs")]
-    readable = [key for key in HALF_MOVED if family.may_read("mia", key)]
-    assert readable == ["Half/b", "Whole/a"]
-    check_limits(family)
-    # `check_limits` has put a file with the same name into both folders.
-    job = family.ada.ended(family.rename("Half/", "Whole", replace=True))
-    assert job["state"] == "finished", job
-    family.put("Half/private")
-    assert not family.may_read("mia", "Half/private")
-
-
-@pytest.mark.parametrize("release", releases_from("0.2.0"))
-def test_the_release_reads_everything_and_gives_no_more(release, tmp_path, tmp_path_factory):
-    node = TreeNode(tmp_path / "node", copies=1)
-    node.preamble = HOLD
-
+def test_the_release_reads_everything_and_gives_no_more(released_tree, tmp_path):
     def link_statuses():
         return [family.status("GET", path, api="anonymous") for path in (*renamed, other)]
 
     def restart(tree, preamble=""):
-        before = family.versions()
-        node.stop()
+        node.kill()
         node.tree, node.preamble = tree, preamble
         node.start()
         assert node.running_tree() == tree
-        return before
 
+    node = TreeNode(tmp_path / "node", copies=1)
     try:
-        node.start()
+        restart(released_tree)
         node.lay_out()
+        restart(ROOT, ON_TRIAL + HOLD)
+        (status,) = node.asked("GetUpdateStatus?node=self")["success"].values()
+        assert status["updating"]
         family = Family(node)
         renamed, other = store_everything(family)
         check_limits(family)
         assert link_statuses() == [200] * 4
 
-        has_renames = release != LEVEL_3_RELEASE
-        before = restart(shared_tree(release, tmp_path_factory), HOLD if has_renames else "")
+        before = family.versions()
+        restart(released_tree, HOLD)
         assert len(before) > 14 and family.versions() == before
-        assert link_statuses() == [200 if has_renames else 404] * 3 + [200]
+        assert link_statuses() == [200] * 4
         check_limits(family)
         family.ada.log_in("ada")
         links = family.ada.ask("GET", "/api/links", bucket=family.id)
-        assert len(links) == (4 if has_renames else 1)
+        assert len(links) == 4
         for link in links:
             family.ada.ask("DELETE", f"/api/links/{link['id']}")
 
         restart(ROOT)
-        revoked = link_statuses()[-len(links) :]
-        assert revoked == [404] * len(links)
-        if release == JOB_DROPPING_RELEASE:
-            repeat_dropped_move(family)
+        assert link_statuses() == [404] * 4
         until(lambda: family.may_read("mia", "Whole/b"), log=node.log_tail)
         # A version that is listed while the move runs may have left before it is read.
         jobs = [family.ada.ended(job) for job in family.ada.ask("GET", "/api/jobs")]
