@@ -2,14 +2,25 @@
 
     python -m tests.release.pin COMMIT [ARCHIVE...]
 
-Run this in a checkout whose `garage_lite/` is that of COMMIT. It writes `pinned/COMMIT/`, which
-the tests pick up. Never edit or regenerate the files of a published release. Then raise
-`__version__`, because the updater refuses a version that is installed already. Add the release to
-the table in docs/formats.md, and the release before it to `_BETWEEN` in tests/support/tiers.py.
+Run this in a checkout whose `garage_lite/` is that of COMMIT, before anything else changes. It
+writes `pinned/COMMIT/`, which the tests pick up.
 
-Name only the archives that hold what the release newly stores, because each one adds to the size of
-the repository and to the time of the tests. Without names, all archives are written. A later run
-can add an archive that the release lacks.
+The data of every release must open in all later ones, so never edit, regenerate or delete an
+archive. Name only the archives that hold what the release newly stores, because each one adds to
+the size of the repository and to the time of the tests. Without names, all archives are written. A
+later run can add an archive that the release lacks.
+
+Only the previous release has lists of names, and only its program runs beside the new one. So
+finish with these steps:
+
+1. Set `PREVIOUS_RELEASE` in archives.py to COMMIT, and delete the lists of the release before it.
+   Its `version.txt` stays.
+2. Empty `REMOVED` in test_interface.py, because the new lists lack those names.
+3. Raise `__version__`, because the updater refuses a version that is installed already.
+4. Add the release to the table in docs/formats.md, and delete the code that the same page lists as
+   needed only by the release before it.
+
+These are the files of a release:
 
     version.txt                      the version that it reports
     other *.txt                      the interface, one name per line (see interface.py)
