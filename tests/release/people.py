@@ -1,4 +1,4 @@
-"""Adds to the pinned data set what feature level 3 introduced: accounts, identity policies, links
+"""Adds to the pinned data set what release 0.2.0 introduced: accounts, identity policies, links
 to folders, upload links, links with a password, and further bucket settings.
 
 Invitations and links last for centuries. Sessions can't, so the tests raise their limits.
@@ -212,7 +212,7 @@ class PeopleDataset(FeatureDataset):
         self.expect("/v2/GetAccountInfo", 404, api="admin", query={"name": "deleted"})
 
     def write_bucket_settings(self):
-        """Use the bucket settings of feature level 3."""
+        """Use the bucket settings that release 0.2.0 introduced."""
         self.call("PUT", "/compatible")
         switches = {"ignoreLeadingSlash": True, "anonymousPolicy": True, "websiteCacheSeconds": 10}
         self.admin("UpdateBucket", switches, id=self.bucket_id("compatible"))

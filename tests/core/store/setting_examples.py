@@ -15,8 +15,6 @@ from garage_lite.core.store.settings import SharedSettings
 
 class Example(NamedTuple):
     value: Any
-    level: int
-    """The feature level that the value needs."""
     exported: Any
 
 
@@ -28,17 +26,15 @@ def policy(effect: str = "Allow", **more: Any) -> str:
 _EVENT = {"id": "new", "events": ["s3:ObjectCreated:*"], "prefix": "a/", "suffix": ".jpg"}
 _RETENTION = {"days": 3, "mode": "GOVERNANCE"}
 EXAMPLES = {
-    "versioning": Example(1, 0, "enabled"),
-    "encryption": Example({"algorithm": "AES256", "bucketKey": True}, 2, "AES256"),
+    "versioning": Example(1, "enabled"),
+    "encryption": Example({"algorithm": "AES256", "bucketKey": True}, "AES256"),
     "website": Example(
         {"index_document": "start.html", "error_document": "404.html"},
-        0,
         {"indexDocument": "start.html", "errorDocument": "404.html", "routingRules": []},
     ),
-    "quotas": Example([10**9, 1000], 0, {"maxSize": 10**9, "maxObjects": 1000}),
+    "quotas": Example([10**9, 1000], {"maxSize": 10**9, "maxObjects": 1000}),
     "cors": Example(
         {"rules": [{"origins": ["*"], "methods": ["GET"]}]},
-        0,
         [
             {
                 "AllowedOrigin": ["*"],
@@ -50,7 +46,6 @@ EXAMPLES = {
     ),
     "lifecycle": Example(
         {"rules": [{"id": "old", "enabled": True, "prefix": "tmp/", "days": 9}]},
-        0,
         [
             {
                 "ID": "old",
@@ -60,19 +55,18 @@ EXAMPLES = {
             }
         ],
     ),
-    "tags": Example([["owner", "Zoé"]], 0, {"owner": "Zoé"}),
-    "policy": Example(policy(), 0, policy()),
-    "acl": Example("authenticated-read", 2, "authenticated-read"),
-    "public_access_block": Example(["BlockPublicAcls"], 2, ["BlockPublicAcls"]),
-    "ownership": Example("ObjectWriter", 2, "ObjectWriter"),
-    "object-lock": Example(_RETENTION, 2, _RETENTION),
-    "max-retention": Example(30, 3, 30),
-    "website-cache-seconds": Example(10, 3, 10),
-    "ignore-leading-slash": Example(True, 3, True),
-    "anonymous-policy": Example(True, 3, True),
+    "tags": Example([["owner", "Zoé"]], {"owner": "Zoé"}),
+    "policy": Example(policy(), policy()),
+    "acl": Example("authenticated-read", "authenticated-read"),
+    "public_access_block": Example(["BlockPublicAcls"], ["BlockPublicAcls"]),
+    "ownership": Example("ObjectWriter", "ObjectWriter"),
+    "object-lock": Example(_RETENTION, _RETENTION),
+    "max-retention": Example(30, 30),
+    "website-cache-seconds": Example(10, 10),
+    "ignore-leading-slash": Example(True, True),
+    "anonymous-policy": Example(True, True),
     "notification": Example(
         {"rules": [_EVENT | {"kind": "Queue", "arn": arn_of("hook", "garage")}]},
-        2,
         [_EVENT | {"target": "hook"}],
     ),
 }

@@ -65,7 +65,6 @@ class Household(Unreliable):
         self._authors: dict[str, str] = {}
 
     async def set_up(self) -> None:
-        await asyncio.sleep(5)  # The nodes learn each other's feature level.
         await self.machine.run(self._set_up)
         for folder in LINKED:
             assert await self.link("ann", folder.rstrip("/"), Place(FAMILY, folder))
