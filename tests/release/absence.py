@@ -12,19 +12,17 @@ due for collection. The manifest has these fields:
 """
 
 import contextlib
-import hashlib
 
 from tests.cluster.processes import ProcessCluster, start_together
-from tests.release.answers import parse_xml, send
 from tests.release.backups import friend_node
 from tests.release.dataset import Dataset, noise
-from tests.release.nodes import ROOT
+from tests.release.expected_files import BUCKET, is_served, sha256
 from tests.release.stored_data import stopped_cluster
+from tests.support.process import Key
 
-BUCKET = "files"
 ADDRESSES = [(f"127.21.2.{number + 1}", 11_901) for number in range(3)]
 _MONTH_SECONDS = 30 * 86_400
-_A_MONTH_AGO = f"""
+A_MONTH_AGO = f"""
 import time, garage_lite.core.limits as limits
 limits.CLOCK_SKEW_SECONDS_MAX = {2 * _MONTH_SECONDS}
 time_ns = time.time_ns
@@ -40,7 +38,7 @@ def _put(data, names, seed=""):
     for number, name in enumerate(names):
         content = noise(name + seed, 100 if number % 2 else 4000)
         data.call("PUT", f"/{BUCKET}/{name}", content)
-        hashes[name] = hashlib.sha256(content).hexdigest()
+        hashes[name] = sha256(content)
     return hashes
 
 
@@ -52,7 +50,7 @@ def write_absence(directory):
     nodes = [friend_node(directory / f"node{n}", at, copies=3) for n, at in enumerate(ADDRESSES)]
     cluster, (*intact, absent) = ProcessCluster(nodes), nodes
     for node in nodes:
-        node.preamble = _A_MONTH_AGO
+        node.preamble = A_MONTH_AGO
     try:
         cluster.start()
         data = Dataset(nodes[0])
@@ -85,53 +83,22 @@ class Absence:
     """The pinned cluster, as its owner sees it. `intact` is a pair of nodes, and `absent` one."""
 
     def __init__(self, cluster, manifest):
-        self.cluster, self.manifest = cluster, manifest
+        self.cluster = cluster
         self.intact = [cluster.nodes[number] for number in manifest["intact"]]
         self.absent = cluster.nodes[manifest["absent"]]
-        self.files = manifest["kept"] | manifest["replaced"] | manifest["added"]
-        """The hash of each file that must exist."""
-
-    def start(self, *nodes, tree=ROOT):
-        """Start stopped nodes together, with the code in `tree`. They may not serve reads yet."""
-        for node in nodes:
-            node.tree = tree
-        start_together(nodes)
-
-    def call(self, node, method, name, body=b"", **query):
-        call = {"api": "s3", "method": method, "path": f"/{BUCKET}/{name}", "query": query}
-        return send(node, self.manifest["credentials"], call, body)
-
-    def wrong_answers(self, node):
-        """List the bucket and read every file, even the deleted ones. Return what was wrong.
-
-        Return None if a request was refused with 503, and all other answers were right.
-        """
-        wrong, listing = [], self.call(node, "GET", "")
-        statuses = {listing.status}
-        if listing.status == 200:
-            (result,) = parse_xml(listing.body)["ListBucketResult"]
-            listed = {each["Key"][0] for each in result.get("Contents", ())}
-            wrong += [f"{name} is listed" for name in sorted(listed - self.files.keys())]
-            wrong += [f"{name} is not listed" for name in sorted(self.files.keys() - listed)]
-        elif listing.status != 503:
-            wrong.append(f"the listing has the status {listing.status}")
-        for name, expected in (dict.fromkeys(self.manifest["deleted"], 404) | self.files).items():
-            reply = self.call(node, "GET", name)
-            statuses.add(reply.status)
-            found = hashlib.sha256(reply.body).hexdigest() if reply.status == 200 else reply.status
-            if found not in (expected, 503):
-                wrong.append(f"{name} is {found} instead of {expected}")
-        return wrong or (None if 503 in statuses else [])
+        self.key = Key(*manifest["credentials"]["keys"]["owner"])
+        hashes = manifest["kept"] | manifest["replaced"] | manifest["added"]
+        hashes |= dict.fromkeys(manifest["deleted"])
+        self._expected = {name: {digest} for name, digest in hashes.items()}
 
     def until_served(self, *nodes):
         """Wait until each node gives all answers. No answer may be wrong, even in the meantime."""
 
-        def is_served(node):
-            wrong = self.wrong_answers(node)
-            assert not wrong, (node.directory.name, wrong)
-            return wrong is not None
+        def serves(node):
+            with node.s3_client(self.key) as client:
+                return is_served(client, self._expected)
 
-        self.cluster.until(lambda: sum(map(is_served, nodes)) == len(nodes))
+        self.cluster.until(lambda: sum(map(serves, nodes)) == len(nodes))
 
 
 @contextlib.contextmanager

@@ -34,8 +34,8 @@ WRITTEN = {"added": noise("added", 4000), "replaced": noise("replaced, new", 400
 SURVIVOR_FILES = KEPT | WRITTEN
 OUTDATED_FILES = KEPT | MISSED | DELETED
 
-_WITHOUT_HANDOVER = """
-from garage_lite.core.cluster.layout.state import ClusterLayout
+WITHOUT_HANDOVER = """
+from garage_lite.node import ClusterLayout
 assert ClusterLayout.synced
 async def synced(self, number):
     pass
@@ -53,7 +53,7 @@ def sync_trackers(node: TreeNode) -> dict[str, int]:
 def write_handover(directory: Path) -> tuple[list[str], dict[str, Any]]:
     with new_cluster(directory, subnet=3) as small:
         cluster, (staying, finished, awaited) = small.cluster, small.nodes
-        awaited.preamble = _WITHOUT_HANDOVER
+        awaited.preamble = WITHOUT_HANDOVER
         small.create(KEPT)
         staying.stop()
         staying.configure(copies=1)

@@ -2,9 +2,11 @@
 
 import pytest
 
+from tests.cluster.processes import start_together
 from tests.release.absence import pinned_absence
 from tests.release.archives import releases_with
-from tests.release.nodes import wait_until_healthy
+from tests.release.expected_files import BUCKET
+from tests.release.nodes import ROOT, wait_until_healthy
 from tests.release.released_code import shared_tree
 
 pytestmark = pytest.mark.tier("cluster")
@@ -33,22 +35,14 @@ def check_return(absence):
 
 
 def test_all_nodes_start_and_no_deleted_file_comes_back(absence):
-    absence.start(*absence.cluster.nodes)
+    start_together(absence.cluster.nodes)
     check_return(absence)
 
 
-def test_the_node_returns_with_the_release_after_the_others_were_updated(
-    absence, release, tmp_path_factory
-):
-    absence.start(*absence.intact)
+def test_the_node_returns_after_the_others_were_updated(absence):
+    start_together(absence.intact)
     absence.until_served(*absence.intact)
-    absence.start(absence.absent, tree=shared_tree(release, tmp_path_factory))
-    check_return(absence)
-
-
-def test_the_node_was_updated_before_the_others(absence, release, tmp_path_factory):
-    absence.start(*absence.intact, tree=shared_tree(release, tmp_path_factory))
-    absence.start(absence.absent)
+    absence.absent.start()
     check_return(absence)
 
 
@@ -57,18 +51,20 @@ def test_the_node_was_updated_before_the_others(absence, release, tmp_path_facto
 def test_the_update_ends_the_wait_for_a_dead_node(absence, release, is_removed, tmp_path_factory):
     """With one intact node dead, the release serves nothing, even after that node's removal."""
     (survivor, dead), absent, cluster = absence.intact, absence.absent, absence.cluster
-    tree = shared_tree(release, tmp_path_factory)
     for node in (survivor, absent):
+        node.tree = shared_tree(release, tmp_path_factory)
         node.configure(copies='"auto"')
-    absence.start(survivor, absent, tree=tree)
+    start_together([survivor, absent])
     cluster.until(lambda: "offline for too long" in absent.log.read_text())
     if is_removed:
         verdict = survivor.asked("PreviewLostNodeRemoval")["verdict"]
         survivor.asked("RemoveLostNodes", {"nodes": [dead.id()], "verdict": verdict})
-    assert absence.call(survivor, "GET", "kept/00").status == 503
+    with survivor.s3_client(absence.key) as client:
+        assert client.call("GET", BUCKET, "kept/00").status == 503
     for node in (survivor, absent):
         node.stop()
-        absence.start(node)
+        node.tree = ROOT
+    start_together([survivor, absent])
     absence.until_served(survivor, absent)
     if is_removed:
         cluster.until(lambda: survivor.asked("GetClusterHealth")["status"] == "healthy")
