@@ -24,6 +24,7 @@ from tests.clients.conftest import Site, boto_client
 from tests.e2e.browser import NAME, PASSWORD
 from tests.e2e.console_appliance import ConsoleAppliance
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.nodes import ROOT, program
 from tests.release.released_code import shared_tree
 from tests.services.backup.machine import BUCKET
@@ -240,9 +241,7 @@ def test_a_new_card_gets_everything_back_from_the_old_disk(stack, webhook, tmp_p
     assert copy.stat().st_mtime_ns == written
 
 
-def test_a_disk_of_the_last_release_brings_its_other_disks(
-    stack, webhook, tmp_path, tmp_path_factory
-):
+def test_a_disk_of_0_2_0_brings_its_other_disks(stack, webhook, tmp_path, tmp_path_factory):
     (url, alerts), box = webhook, Box(stack, tmp_path / "box")
     box.program = program(shared_tree("cd694862", tmp_path_factory))
     box.set_up_on_disk()
@@ -307,8 +306,9 @@ def test_a_data_disk_that_is_not_connected_is_not_taken_for_removed(stack, tmp_p
     check_files(box, key)
 
 
-def test_a_copy_is_not_used_after_the_last_release_has_run_again(stack, tmp_path, tmp_path_factory):
+def test_a_copy_is_not_used_if_0_2_0_has_run_since(stack, tmp_path, tmp_path_factory):
     box = Box(stack, tmp_path / "box")
+    box.program = program(shared_tree(PREVIOUS_RELEASE, tmp_path_factory))
     box.set_up_on_disk()
     box.send("/api/box/addresses", {"console": "http://outdated.test"})
     box.stop()

@@ -71,7 +71,7 @@ def test_messages_of_a_release_are_delayed(tmp_path, monkeypatch, released_tree)
 
 
 def test_a_replica_that_missed_writes_has_them_after_settle(tmp_path, released_tree):  # noqa: F811
-    """The replica runs a release. Afterwards it answers alone, from its own disk."""
+    """The replica runs the previous release. Afterwards it answers alone, from its own disk."""
     objects = {f"object {size}": noise(str(size), size) for size in (100, 5000, 1_500_000)}
     with cluster_of(tmp_path, [ROOT, ROOT, released_tree]) as cluster:
         for node in cluster.nodes:

@@ -1,4 +1,4 @@
-"""A drive on the nodes of a cluster: without a quorum, in another mode, and beside older nodes."""
+"""A drive on the nodes of a cluster: without a quorum, in another mode, and during an upgrade."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -8,8 +8,8 @@ from threading import Barrier
 import pytest
 
 from tests.cluster.processes import ProcessCluster, start_together
-from tests.release.nodes import TreeNode
-from tests.release.released_code import shared_tree
+from tests.release.nodes import ROOT, TreeNode
+from tests.release.released_code import released_tree  # noqa: F401 - a fixture
 from tests.support.waiting import until
 from tests.web.console.dav.client import FINDER, SLOW_RENAMES, Space
 from tests.web.console.dav.habits import AGENTS, DATE, explorer, finder, office, replay
@@ -24,7 +24,7 @@ JournalFile.write_at = lambda *arguments: time.sleep(0.3) or write_at(*arguments
 
 
 @contextmanager
-def three_nodes(tmp_path_factory, settings="", release=None, slow_disk=None):
+def three_nodes(tmp_path_factory, settings="", others_tree=ROOT, slow_disk=None):
     cluster = ProcessCluster([TreeNode(tmp_path_factory.mktemp("node")) for _ in range(3)])
     if slow_disk is not None:
         cluster.nodes[0].preamble = SLOW_RENAMES
@@ -32,8 +32,8 @@ def three_nodes(tmp_path_factory, settings="", release=None, slow_disk=None):
     for node in cluster.nodes:
         node.extra_settings = settings
         node.configure()
-        if release and node is not cluster.nodes[0]:
-            node.tree = shared_tree(release, tmp_path_factory)
+        if node is not cluster.nodes[0]:
+            node.tree = others_tree
     try:
         cluster.start()
         with closing(Space(cluster.nodes[0])) as space:
@@ -136,9 +136,8 @@ def test_without_conditional_writes_a_move_is_refused_whole(tmp_path_factory):
         assert space.keys() == ["._doc", "doc"] and dav.ok("GET", "doc").body == b"by Joplin"
 
 
-@pytest.mark.parametrize("release", ["ee5fa55e", "b6d50217", "e1a6caac", "036da13a"])
-def test_older_nodes_store_what_a_drive_writes(tmp_path_factory, release):
-    with three_nodes(tmp_path_factory, release=release) as (nodes, space):
+def test_the_previous_release_stores_what_a_drive_writes(tmp_path_factory, released_tree):  # noqa: F811
+    with three_nodes(tmp_path_factory, others_tree=released_tree) as (nodes, space):
         dav = space.drive(AGENTS[explorer])
         dav.ok("MKCOL", "old")
         replay(dav, explorer, "old/doc", b"saved")

@@ -1,4 +1,4 @@
-"""Garage's recipes for the layout, with one node on each earlier release in turn."""
+"""Garage's recipes for the layout, with and without a node of the previous release."""
 
 import pytest
 
@@ -6,11 +6,9 @@ from tests.cluster.agreement import is_layout_stable
 from tests.cluster.clients import boto_client
 from tests.cluster.processes import ProcessCluster
 from tests.cluster.splits import CONTENT, files
-from tests.release.archives import RELEASES
-from tests.release.nodes import ROOT, TreeNode
+from tests.release.archives import PREVIOUS_RELEASE
+from tests.release.nodes import TreeNode
 from tests.release.released_code import shared_tree
-
-WITHOUT_JOINING_AGAIN = ["1225d80", "ee5fa55e", "cd694862", "b6d50217", "e1a6caac", "036da13a"]
 
 
 class Recipe:
@@ -78,21 +76,7 @@ def start(tmp_path, tmp_path_factory):
     cluster.stop()
 
 
-def once_accepted(cluster, step):
-    """Repeat a role for an older node, which drops its rows shortly after its handover."""
-
-    def attempt():
-        try:
-            step()
-        except AssertionError as error:
-            assert "Update it" in str(error)
-            return False
-        return True
-
-    cluster.until(attempt, 30)
-
-
-@pytest.mark.parametrize("release", [None, *RELEASES])
+@pytest.mark.parametrize("release", [None, PREVIOUS_RELEASE])
 def test_a_dead_node_is_removed_and_added_again_beside_an_older_member(start, release):
     recipe, (a, b, c, d) = start(release, older=1)
     d.stop()
@@ -107,13 +91,13 @@ def test_a_dead_node_is_removed_and_added_again_beside_an_older_member(start, re
     recipe.upload("without one node")
 
 
-@pytest.mark.parametrize("release", [None, *RELEASES])
+@pytest.mark.parametrize("release", [None, PREVIOUS_RELEASE])
 def test_an_older_node_is_retired_added_again_made_a_gateway_and_replaces_another(start, release):
     recipe, (a, b, c, d) = start(release, older=3)
     recipe.apply(without=[d])
     recipe.check(a, b, c, d)
     recipe.delete()
-    once_accepted(recipe.cluster, lambda: recipe.apply(d.role("zone3")))
+    recipe.apply(d.role("zone3"))
     recipe.check(a, b, c, d)
     recipe.apply(d.role("zone3") | {"capacity": None})
     recipe.check(a, b, c, d)
@@ -121,25 +105,3 @@ def test_an_older_node_is_retired_added_again_made_a_gateway_and_replaces_anothe
     recipe.apply(d.role("zone2"), without=[c])
     recipe.skip_dead()
     recipe.check(a, b, d)
-
-
-@pytest.mark.parametrize("release", WITHOUT_JOINING_AGAIN)
-def test_an_older_node_that_missed_its_handover_gets_its_role_once_it_is_updated(start, release):
-    recipe, (a, b, c, d) = start(release, older=3)
-    for number in range(12):  # A node without any row may get a role, and each lacks a quarter.
-        recipe.upload(f"block {number}", CONTENT * 4)
-    recipe.cluster.settle()
-    d.stop()
-    recipe.apply(without=[d])
-    recipe.skip_dead()
-    recipe.check(a, b, c)
-    recipe.delete()
-    d.start()
-    recipe.cluster.until(lambda: "node_outdated" in str(a.asked("ListClusterTroubles")))
-    with pytest.raises(AssertionError, match="Update it"):
-        recipe.apply(d.role("zone3"))
-    d.stop()
-    d.tree = ROOT
-    d.start()
-    once_accepted(recipe.cluster, lambda: recipe.apply(d.role("zone3")))
-    recipe.check(a, b, c, d)

@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.processes import ProcessCluster, process_cluster
 from tests.privileged.host import SimBox, SimPrivilegedService
 from tests.release.nodes import TreeNode
-from tests.release.released_code import extract_release
+from tests.release.released_code import released_tree  # noqa: F401 - a fixture
 from tests.services.system_update.system import NEW, NEWER, System, offset_at_hour
 from tests.support.process import NodeProcess, free_ports
 
@@ -70,9 +70,12 @@ def test_a_server_that_is_stopping_holds_back_its_peers(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(600)
-def test_boxes_restart_one_at_a_time_beside_a_node_of_the_last_release(tmp_path: Path) -> None:
+def test_boxes_restart_one_at_a_time_beside_a_node_of_the_previous_release(
+    tmp_path: Path,
+    released_tree: Path,  # noqa: F811
+) -> None:
     boxes, old = [FlashedNode(tmp_path / name) for name in "ab"], TreeNode(tmp_path / "old")
-    old.tree = extract_release("cd694862", tmp_path / "release")
+    old.tree = released_tree
     cluster = ProcessCluster([*boxes, old])
     with contextlib.ExitStack() as stack:
         for each in boxes:
@@ -116,11 +119,10 @@ def test_boxes_restart_one_at_a_time_beside_a_node_of_the_last_release(tmp_path:
 
         first.system.fail(NEW)
         cluster.until(lambda: second.waits_for("failed_elsewhere"))
-        troubles = second.asked("ListClusterTroubles")["troubles"]
-        assert [(each["kind"], each["node"]) for each in troubles] == [
-            ("kernel_failed", first.id())
-        ]
-        assert old.asked("ListClusterTroubles")["troubles"] == []
+        for node in (second, old):
+            troubles = node.asked("ListClusterTroubles")["troubles"]
+            found = [(each["kind"], each["node"]) for each in troubles]
+            assert found == [("kernel_failed", first.id())]
 
         second.system.install(NEWER)
         assert cluster.until(lambda: second.box.ended) == "reboot"

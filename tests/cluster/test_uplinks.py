@@ -14,10 +14,9 @@ from tests.cluster.processes import ProcessCluster
 from tests.cluster.uplinks import homes_with_uplinks
 from tests.release.dataset import MIB, noise
 from tests.release.nodes import ROOT, TreeNode, wait_until_healthy
-from tests.release.released_code import released_tree, shared_tree  # noqa: F401 - a fixture
+from tests.release.released_code import released_tree  # noqa: F401 - a fixture
 
 UPLINK_MBPS = 10
-LAST_RELEASE_WITHOUT_FORWARDING = "cd694862"
 SIZES = (100, 8000, 200_000) * 3 + (2 * MIB + 1,)
 
 pytestmark = pytest.mark.timeout(600)
@@ -126,12 +125,11 @@ def test_bytes_leave_once_and_the_last_copy_follows_after_a_kill(cluster, homes)
     assert troubles(cluster.nodes[0]) == "Nothing is wrong.\n"
 
 
-def test_an_older_release_fetches_a_backlog(cluster, homes, tmp_path_factory):
-    tree = shared_tree(LAST_RELEASE_WITHOUT_FORWARDING, tmp_path_factory)
+def test_the_previous_release_fetches_a_backlog(cluster, homes, released_tree):  # noqa: F811
     start_forwarding(cluster)
     cause_backlog(cluster, homes)
-    restart_follower(cluster, homes, tree)
-    assert cluster.nodes[2].running_tree() == tree
+    restart_follower(cluster, homes, released_tree)
+    assert cluster.nodes[2].running_tree() == released_tree
 
 
 class Writes:
@@ -176,11 +174,7 @@ class Writes:
 
 def usage_of(node):
     """Return the objects and the bytes of each bucket, as the Admin API reports them."""
-    if node.tree == ROOT:
-        buckets = node.asked("ListBucketsInfo")
-    else:
-        ids = [each["id"] for each in node.asked("ListBuckets")]
-        buckets = [node.asked(f"GetBucketInfo?id={each}") for each in ids]
+    buckets = node.asked("ListBucketsInfo")
     return {each["globalAliases"][0]: (each["objects"], each["bytes"]) for each in buckets}
 
 

@@ -1,4 +1,4 @@
-"""The conditions of the console's uploads, in each consistency mode and beside older nodes."""
+"""The conditions of the console's uploads, in each consistency mode and during an upgrade."""
 
 import http.client
 from contextlib import closing
@@ -9,7 +9,7 @@ import pytest
 
 from tests.cluster.offline import claim
 from tests.cluster.processes import ProcessCluster
-from tests.release.archives import FORMAT_1_RELEASE
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.nodes import TreeNode
 from tests.release.released_code import shared_tree
 from tests.web.console.visitor import new_member
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.timeout(600)
 CAFE, MAC_CAFE = "caf\u00e9", "cafe\u0301"
 
 
-@pytest.fixture(scope="module", params=["consistent", "degraded", "b6d50217", FORMAT_1_RELEASE])
+@pytest.fixture(scope="module", params=["consistent", "degraded", PREVIOUS_RELEASE])
 def home(request, tmp_path_factory):
     """Three nodes. The parameter is their mode, or the release of all but the first."""
     cluster = ProcessCluster([TreeNode(tmp_path_factory.mktemp("node")) for _ in range(3)])
@@ -32,10 +32,8 @@ def home(request, tmp_path_factory):
     try:
         cluster.start()
         bucket = first.asked("CreateBucket", {"globalAlias": "family"})["id"]
-        at, is_first_release = f"/api/objects/{bucket}", request.param == FORMAT_1_RELEASE
-        yield SimpleNamespace(
-            node=first, owner=claim(first), bucket=bucket, at=at, is_first_release=is_first_release
-        )
+        at = f"/api/objects/{bucket}"
+        yield SimpleNamespace(node=first, owner=claim(first), bucket=bucket, at=at)
     finally:
         cluster.stop()
 
@@ -55,7 +53,7 @@ def content_of(home, key):
 def test_a_file_is_replaced_only_as_the_request_says(home):
     assert sent(home, CAFE, b"first", replaces="", token="one") == 200
     token = target(home, MAC_CAFE)["token"]
-    assert (token == "one") != home.is_first_release and target(home, MAC_CAFE)["key"] == CAFE
+    assert token == "one" and target(home, MAC_CAFE)["key"] == CAFE
     for key, replaces in ((CAFE, ""), (CAFE, "other"), (MAC_CAFE, ""), (MAC_CAFE, token)):
         assert sent(home, key, bytes(8 << 20), replaces=replaces) == 412
     assert content_of(home, CAFE) == b"first"
@@ -84,7 +82,6 @@ def test_the_longest_names_can_be_looked_up(home):
     assert sent(home, key, b"1", replaces="") == 200
 
 
-@pytest.mark.parametrize("home", ["consistent", "degraded"], indirect=True)
 def test_a_member_and_a_link_upload_to_one_folder(home):
     ann = new_member(home.node, "ann")
     grant = {"bucketId": home.bucket, "folder": "people/ann/", "access": "write"}

@@ -94,7 +94,7 @@ def test_the_owner_keeps_control_of_full_disks(tmp_path, count, with_content):
         free_the_space(cluster)
 
 
-def test_a_disk_that_the_last_release_filled_recovers(tmp_path):
+def test_a_disk_that_0_1_0_filled_recovers(tmp_path):
     """That release let delete markers use up the space for deletions.
 
     Revoking the key needs no free space. Removing its markers may, as the manual's limits say.

@@ -1,6 +1,6 @@
 """Runs the recovery guide's procedures for dead nodes, with the commands that the page shows.
 
-The operator's node runs this tree. The other nodes run a release, as during a rolling upgrade.
+The operator's node runs this tree. The others run the previous release, as during an upgrade.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""A cluster of a pinned release is upgraded to this tree, one node at a time, under load.
+"""A cluster of the previous release is upgraded to this tree, one node at a time, under load.
 
 As behind a load balancer, a node gets no requests from just before it stops until the cluster
 is healthy again. Every other request must succeed on its first attempt.
@@ -6,19 +6,20 @@ is healthy again. Every other request must succeed on its first attempt.
 
 import collections
 import contextlib
+import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 import pytest
 
-from garage_lite.core.wire.features import FEATURE_LEVEL
 from tests.cluster.clients import Client as ClientThread
 from tests.cluster.load import BUCKET, ask, client_of
 from tests.cluster.owner import Owner
 from tests.cluster.processes import ProcessCluster
-from tests.release.answers import completion_xml, parse_xml
+from tests.release.answers import completion_xml, parse_xml, send
 from tests.release.dataset import MIB, noise
+from tests.release.features import SSE_S3
 from tests.release.nodes import (
     ROOT,
     TreeNode,
@@ -37,7 +38,14 @@ STEPS_MIN = 8
 """The least number of random steps that each worker takes in each stage of the upgrade."""
 VERSIONED = "versioned"
 ENABLE_VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+CAUSALITY_TOKEN = "x-garage-causality-token"
 REQUEST_KINDS = {"small PUT", "large PUT", "conditional PUT", "DELETE", "multipart", "list", "GET"}
+COLLECTS_AT_ONCE = """
+from garage_lite.core.table import tombstones, write_batch
+write_batch.TOMBSTONE_DELAY_MS = tombstones.STAGGER_US = tombstones.MARKED_WAIT_US = 1000
+from garage_lite.core.workers.table import tombstone_gc
+tombstone_gc.POLL_SECONDS = 0.2
+"""
 
 
 @pytest.fixture
@@ -120,6 +128,8 @@ class Load:
         self.cluster = cluster
         self.workers = [Worker(f"worker{number}", cluster.key) for number in range(WORKERS)]
         self.written = {}
+        self.items = {}
+        """The value of each K2V item, by its sort key."""
         self._parts = {}
         reply = self.call(cluster.nodes[0], "POST", "spanning", "uploads=")
         (upload,) = parse_xml(reply.body)["InitiateMultipartUploadResult"][0]["UploadId"]
@@ -135,6 +145,18 @@ class Load:
         assert reply.status in statuses, (method, name, reply, node.log_tail())
         return reply
 
+    def call_k2v(self, node, method, sort_key, body=b"", headers=None):
+        key = self.cluster.key
+        call = {"api": "k2v", "method": method, "path": f"/{BUCKET}/items"}
+        call |= {"query": {"sort_key": sort_key}, "headers": headers or {}}
+        reply = send(node, {"keys": {"owner": [key.access_key, key.secret_key]}}, call, body)
+        assert reply.status in (200, 204), (method, sort_key, reply, node.log_tail())
+        return reply
+
+    def read_item(self, node, sort_key):
+        """Read a K2V item, which must have exactly one value."""
+        return self.call_k2v(node, "GET", sort_key, headers={"accept": "application/octet-stream"})
+
     def route(self, nodes):
         """Send the load to `nodes` only. Return the requests that each serves from now on."""
         counts = {node: collections.Counter() for node in nodes}
@@ -147,12 +169,11 @@ class Load:
         counts = self.route(nodes)
         goals = {worker: worker.steps + STEPS_MIN for worker in self.workers}
         self._race(nodes)
-        self._take_turns(nodes)
-        for node in nodes:
-            for size in (100, 70_000):
-                name = f"kept/{len(self.written)}"
-                self.written[name] = noise(name, size)
-                self.call(node, "PUT", name, body=self.written[name])
+        for node, other in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
+            self._write_versions(node, other)
+            self._write_kept_files(node, other)
+            self._replace_on_condition(node, other)
+            self._replace_item(node, other)
         with ThreadPoolExecutor(len(nodes)) as pool:
             list(pool.map(Worker.send_each_kind, self.workers, range(len(nodes))))
         assert all(count[kind] for count in counts.values() for kind in REQUEST_KINDS), counts
@@ -165,13 +186,38 @@ class Load:
 
         self.cluster.until(has_stepped)
 
-    def _take_turns(self, nodes):
-        """Delete and write one key with many versions through each node, and read it elsewhere."""
-        for node, other in zip(nodes, [*nodes[1:], nodes[0]], strict=True):
-            self.call(node, "DELETE", "key", statuses=(204,), bucket=VERSIONED)
-            self.call(other, "GET", "key", statuses=(404,), bucket=VERSIONED)
-            self.call(node, "PUT", "key", body=node.host.encode(), bucket=VERSIONED)
-            assert self.call(other, "GET", "key", bucket=VERSIONED).body == node.host.encode()
+    def _write_versions(self, node, other):
+        """Delete and write one key with many versions through `node`, and read it elsewhere."""
+        self.call(node, "DELETE", "key", statuses=(204,), bucket=VERSIONED)
+        self.call(other, "GET", "key", statuses=(404,), bucket=VERSIONED)
+        self.call(node, "PUT", "key", body=node.host.encode(), bucket=VERSIONED)
+        assert self.call(other, "GET", "key", bucket=VERSIONED).body == node.host.encode()
+
+    def _write_kept_files(self, node, other):
+        for size, headers in ((100, {}), (70_000, {}), (100, SSE_S3), (70_000, SSE_S3)):
+            name = f"kept/{len(self.written)}"
+            self.written[name] = noise(name, size)
+            self.call(node, "PUT", name, body=self.written[name], headers=headers)
+            reply = self.call(other, "GET", name)
+            assert reply.body == self.written[name]
+            assert (SSE_S3.items() <= reply.headers.items()) == bool(headers)
+
+    def _replace_on_condition(self, node, other):
+        """Replace what a plain write through `other` has stored. The same ETag then fails there."""
+        name = f"kept/{len(self.written)}"
+        condition = {"if-match": self.call(other, "PUT", name, body=b"plain").headers["etag"]}
+        self.written[name] = noise(name, 100)
+        self.call(node, "PUT", name, body=self.written[name], headers=condition)
+        self.call(other, "PUT", name, body=b"late", headers=condition, statuses=(412,))
+
+    def _replace_item(self, node, other):
+        """Replace a K2V item that `other` has written and read."""
+        name = str(len(self.items))
+        self.call_k2v(other, "PUT", name, b"first")
+        token = self.read_item(other, name).headers[CAUSALITY_TOKEN]
+        self.items[name] = noise(name, 100)
+        self.call_k2v(node, "PUT", name, self.items[name], {CAUSALITY_TOKEN: token})
+        assert self.read_item(other, name).body == self.items[name]
 
     def _race(self, nodes):
         """Create one key through all nodes at once. Exactly one request may win."""
@@ -198,23 +244,20 @@ class Load:
         self.written["spanning"] = b"".join(self._parts.values())
 
 
-def feature_level(node):
-    """Return the cluster's feature level. A release that reports none has level 0."""
-    return node.asked("GetClusterStatus?details=true").get("featureLevel", 0)
-
-
-def upgrade(cluster, *nodes):
-    for node in nodes:
-        node.stop()
-        node.tree = ROOT
-        node.start()
+def upgrade(cluster, node):
+    node.stop()
+    node.tree = ROOT
+    node.start()
     wait_until_healthy(cluster)
 
 
 def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
+    """The first node and the last go back once, as they do after a failed trial."""
     nodes, load = cluster.nodes, Load(cluster)
-    assert [node.running_tree() for node in nodes] == [released_tree] * 3
-    released_level = feature_level(nodes[0])
+    first, second, last = nodes
+    steps = [(first, ROOT), (first, released_tree), (first, ROOT), (second, ROOT)]
+    steps += [(last, ROOT), (last, released_tree)]
+    trees = dict.fromkeys(nodes, released_tree)
     load.route(nodes)
     with contextlib.ExitStack() as stack:
         for worker in load.workers:
@@ -222,30 +265,50 @@ def test_a_cluster_is_upgraded_node_by_node_under_load(cluster, released_tree):
             stack.callback(worker.close)
             stack.callback(worker.end)
         load.exercise(nodes)
-        for upgraded, node in enumerate(nodes, 1):
-            load.upload_part(node)
+        load.upload_part(first)
+        for node, tree in steps:
             others = [other for other in nodes if other is not node]
             load.route(others)
             node.stop()
             load.exercise(others)
-            node.tree = ROOT
+            node.tree = trees[node] = tree
             node.start()
             wait_until_healthy(cluster)
-            expected = [ROOT] * upgraded + [released_tree] * (3 - upgraded)
-            assert [each.running_tree() for each in nodes] == expected
-            status = node.asked("GetClusterStatus?details=true")
-            levels = sorted((shown["featureLevel"] for shown in status["nodes"]), reverse=True)
-            assert levels == [FEATURE_LEVEL] * upgraded + [released_level] * (3 - upgraded)
-            assert status["featureLevel"] == levels[-1]
+            assert {each: each.running_tree() for each in nodes} == trees
             load.exercise(nodes)
             load.upload_part(node)
-    load.complete_upload(nodes[0])
+    load.complete_upload(first)
     for node in nodes:
         for worker in load.workers:
             with contextlib.closing(worker):
                 worker.check(node)
         lost = [k for k, body in load.written.items() if load.call(node, "GET", k).body != body]
         assert lost == []
+        assert {name: load.read_item(node, name).body for name in load.items} == load.items
+
+
+def test_older_replicas_mark_and_drop_a_tombstone(cluster):
+    new = cluster.nodes[0]
+    new.preamble = COLLECTS_AT_ONCE
+    upgrade(cluster, new)
+
+    def has_collected():
+        (workers,) = new.asked("ListWorkers?node=self", {})["success"].values()
+        (worker,) = (each for each in workers if each["name"] == "Tombstone worker")
+        return "1 since the start" in json.dumps(worker)
+
+    def answers():
+        return [ask(node, cluster.key, "GET", "key") for node in cluster.nodes]
+
+    with client_of(new, cluster.key) as client:
+        client.put(BUCKET, "key", b"old")
+        assert client.call("DELETE", BUCKET, "key").status == 204
+        cluster.until(has_collected)
+        assert [reply.status for reply in answers()] == [404] * 3
+        created = client.call("PUT", BUCKET, "key", body=b"new", extra={"if-none-match": "*"})
+        assert created.status == 200
+    cluster.settle()
+    assert [reply.body for reply in answers()] == [b"new"] * 3
 
 
 def test_a_mixed_cluster_serves_batches_versioning_and_share_links(cluster):
@@ -313,10 +376,8 @@ def console_of(node):
 
 
 def check_share_links(cluster):
-    """Links wait for every node to support them, and then work on all. The last node is old."""
-    first, second, last = cluster.nodes
-    released_level = feature_level(last)
-    has_links, has_all_kinds = released_level >= 2, released_level >= 3
+    """Each version serves, limits and revokes the links of the other. The last node is old."""
+    new, _, old = cluster.nodes
 
     def download(url):
         parts = urlsplit(url)
@@ -324,51 +385,25 @@ def check_share_links(cluster):
         replies = [request(node.s3_port, "GET", target, host) for node in cluster.nodes]
         return [reply.body if reply.status == 200 else reply.status for reply in replies]
 
-    with contextlib.closing(client_of(last, cluster.key)) as client:
+    with contextlib.closing(client_of(old, cluster.key)) as client:
         assert client.call("PUT", BUCKET, "letter", body=b"shared").status == 200
-    console, hour = console_of(first), {"seconds": 3600}
-    at = f"/api/objects/{console('GET', f'/v2/GetBucketInfo?globalAlias={BUCKET}')['id']}"
-    early = console("POST", f"{at}/links?key=letter", hour)
-    if has_links:
-        assert download(early["url"]) == [b"shared"] * 3
-        console("DELETE", f"/api/links/{early['id']}")
-        assert download(early["url"]) == [404] * 3
-    else:
-        assert early is None
-    if has_all_kinds:
-        early = console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
-        assert download(early["url"]) == [403] * 3
-        console("DELETE", f"/api/links/{early['id']}")
-        assert download(early["url"]) == [404] * 3
-    else:
-        with pytest.raises(AssertionError, match="Finish updating every box"):
-            console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
-    old_tree = last.tree
-    presigned = console("POST", f"{at}/share?key=letter", hour)["url"]
-    assert download(presigned) == [b"shared"] * 3
-    upgrade(cluster, last)
-    cluster.until(lambda: all(feature_level(node) == FEATURE_LEVEL for node in cluster.nodes))
-    link = console("POST", f"{at}/links?key=letter", hour)
-    assert download(link["url"]) == download(presigned) == [b"shared"] * 3
-    console_of(second)("DELETE", f"/api/links/{link['id']}")
-    assert download(link["url"]) == [404] * 3
-    assert console("GET", "/api/links") == []
-    if not has_links:
-        return
-    protected = console("POST", f"{at}/links?key=letter", {**hour, "password": "secret"})
-    inbox = console("POST", f"{at}/links?key=in/", {**hour, "kind": "upload", "limitBytes": 50_000})
+    consoles, hour = [console_of(new), console_of(old)], {"seconds": 3600}
+    links = f"/api/objects/{new.asked(f'GetBucketInfo?globalAlias={BUCKET}')['id']}/links"
+    for console, other in (consoles, reversed(consoles)):
+        for options, answer in ((hour, b"shared"), (hour | {"password": "secret"}, 403)):
+            link = console("POST", f"{links}?key=letter", options)
+            assert download(link["url"]) == [answer] * 3
+            other("DELETE", f"/api/links/{link['id']}")
+            assert download(link["url"]) == [404] * 3
+        assert console("GET", "/api/links") == []
+    limit = {"kind": "upload", "limitBytes": 50_000}
+    inbox = consoles[0]("POST", f"{links}?key=in/", hour | limit)
 
-    def send(node):
+    def upload(node):
         target = f"{urlsplit(inbox['url']).path}?name=f"
         return request(node.s3_port, "PUT", target, body=bytes(10_000)).status
 
     with ThreadPoolExecutor(12) as pool:
-        statuses = list(pool.map(send, cluster.nodes * 4))
-    statuses += [send(first) for _ in range(5)]  # Nodes that compete for the rest may all refuse.
+        statuses = list(pool.map(upload, cluster.nodes * 4))
+    statuses += [upload(new) for _ in range(5)]  # Nodes that compete for the rest may all refuse.
     assert collections.Counter(statuses) == {200: 5, 413: 12}
-    last.stop()
-    last.tree = old_tree
-    last.start()
-    upgrade(cluster, first)
-    assert send(first) == 413
-    assert download(protected["url"]) == [403, 403, 403 if has_all_kinds else 404]

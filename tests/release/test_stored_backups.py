@@ -1,15 +1,16 @@
 """The current code continues the backups, friendships and losses of a release (see backups.py)."""
 
 import contextlib
-import hashlib
 import os
 
 import pytest
 
+from tests.cluster.processes import start_together
 from tests.release.answers import changed_answers, differences, send
-from tests.release.archives import releases_with, unpack
+from tests.release.archives import PREVIOUS_RELEASE, releases_with, unpack
 from tests.release.backups import FOLDER, friend_node, reported_losses, until_backed_up
-from tests.release.nodes import ROOT, TreeNode
+from tests.release.expected_files import sha256
+from tests.release.nodes import TreeNode
 from tests.release.people_checks import LONG_SESSIONS, check_second_factor, with_cookie
 from tests.release.released_code import shared_tree
 from tests.release.stored_data import refusing, taking_turns
@@ -20,10 +21,6 @@ pytestmark = pytest.mark.tier("slow")
 with_friends = pytest.mark.parametrize("release", releases_with("friends"))
 SEEN_ADDRESS = ("127.0.0.1", 11_901)
 """Each friend also dials the address from which the other one's link came."""
-
-
-def sha256(content):
-    return hashlib.sha256(content).hexdigest()
 
 
 def run(manifest, *words):
@@ -143,43 +140,41 @@ def test_friends_reconnect_and_the_owner_restores_and_backs_up_again(friends, tm
 
 
 @with_friends
-def test_friends_are_updated_at_different_times(friends, release, tmp_path, tmp_path_factory):
-    """The host is updated first and goes back, and then the owner does the same."""
+@pytest.mark.parametrize("old", ["owner", "host"])
+def test_friends_are_updated_at_different_times(friends, old, release, tmp_path, tmp_path_factory):
+    """Neither can update the other's box, so a friend may run any release."""
     owner, host, manifest = friends
-    released, folder = shared_tree(release, tmp_path_factory), tmp_path / "new-folder"
-    owner.tree = released
-    owner.start()
-    host.start()
-    change(owner, manifest, "PUT", "first", b"first")
+    {"owner": owner, "host": host}[old].tree = shared_tree(release, tmp_path_factory)
+    start_together([owner, host])
+    change(owner, manifest, "PUT", "new", b"new")
     back_up(owner, "friend:ben")
-    owner.tree = ROOT  # As after a package update without a restart.
-    owner.cli("backup", "create", str(folder), timeout=120)
-    owner.stop()
-    host.stop()
-    host.tree = released
-    host.start()
-    owner.start()
-    assert (owner.running_tree(), host.running_tree()) == (ROOT, released)
-    change(owner, manifest, "PUT", "second", b"second")
-    back_up(owner, "friend:ben")
-    files = manifest["generations"][-1]["files"] | {"first": sha256(b"first")}
-    run(manifest, "export", "files", tmp_path / "from-folder", "--from-backup", folder)
-    assert hashes(tmp_path / "from-folder") == files
+    if old == "host":
+        owner.cli("backup", "restore-files", "friend:ben", "files", "--key", "new", timeout=120)
     owner.stop()
     run(manifest, "export", "files", tmp_path / "out", "--from-backup", manifest["recoveryCode"])
-    assert hashes(tmp_path / "out") == files | {"second": sha256(b"second")}
+    files = manifest["generations"][-1]["files"]
+    assert hashes(tmp_path / "out") == files | {"new": sha256(b"new")}
 
-    owner.start()
-    owner.cli("backup", "restore-files", "friend:ben", "files", "--key", "second", timeout=120)
-    owner.stop()
+
+@pytest.mark.parametrize("release", ["e1a6caac"])
+def test_the_previous_release_continues_a_backup_at_a_friend(friends, tmp_path, tmp_path_factory):
+    """Both nodes go back, as after a failed trial."""
+    owner, host, manifest = friends
+    start_together([owner, host])
+    change(owner, manifest, "PUT", "first", b"first")
+    back_up(owner, "friend:ben")
+    owner.cli("backup", "restore-files", "friend:ben", "files", "--key", "first", timeout=120)
+    for node in (owner, host):
+        node.stop()
+        node.tree = shared_tree(PREVIOUS_RELEASE, tmp_path_factory)
     assert list(tmp_path.rglob("backup-cache/*.sqlite"))
-    owner.tree = released
-    owner.start()
-    change(owner, manifest, "PUT", "third", b"third")
+    start_together([owner, host])
+    change(owner, manifest, "PUT", "second", b"second")
     back_up(owner, "friend:ben")
     owner.stop()
-    run(manifest, "export", "files", tmp_path / "back", "--from-backup", manifest["recoveryCode"])
-    assert hashes(tmp_path / "back") == hashes(tmp_path / "out") | {"third": sha256(b"third")}
+    run(manifest, "export", "files", tmp_path / "out", "--from-backup", manifest["recoveryCode"])
+    added = {"first": sha256(b"first"), "second": sha256(b"second")}
+    assert hashes(tmp_path / "out") == manifest["generations"][-1]["files"] | added
 
 
 @pytest.mark.parametrize("release", releases_with("loss"))

@@ -11,10 +11,9 @@ from garage_lite.services.backup.generations import format_utc
 from garage_lite.system import SystemClock
 from tests.release.answers import changed_answers, differences
 from tests.release.archives import BACKUP_FOLDER, releases_with
-from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, FeatureDataset, remote_server
-from tests.release.nodes import ROOT, TreeNode, console_session, damage_found, post_form, program
+from tests.release.features import IMPORTED, MIRRORED, REMOTE_KEY, remote_server
+from tests.release.nodes import ROOT, console_session, damage_found, post_form, program
 from tests.release.people_checks import LONG_SESSIONS, check_people, check_sessions
-from tests.release.released_code import shared_tree
 from tests.release.stored_data import Client, check_login, single, start, three_nodes
 from tests.services.backup.machine import command
 from tests.support.waiting import until
@@ -195,45 +194,3 @@ def test_the_released_backup_is_verified_restored_and_updated(single, tmp_path):
     command("backup", "restore", folder, "--directory", state, "--to", made, check=True)
     assert damage_found(node) == []
     assert exported("converted", "--from-backup", folder, "--to", made) == from_disks
-
-
-@pytest.mark.parametrize("release", ["ee5fa55e"])
-def test_this_command_backs_up_a_running_node_of_the_release(release, tmp_path, tmp_path_factory):
-    """As after a package update without a restart. The release, whose backups have format 1, then
-    leaves that backup alone. For later releases, see test_stored_backups.py."""
-    node, folder = TreeNode(tmp_path / "node", copies=1), str(tmp_path / "backup")
-    node.tree = released = shared_tree(release, tmp_path_factory)
-    earlier, content = tmp_path / "earlier", IMPORTED["block"][::-1]
-    try:
-        node.start()
-        node.lay_out()
-        data = FeatureDataset(node)
-        data.write_catalog()
-        data.call("PUT", "/plain/block", IMPORTED["block"])
-        node.cli("backup", "create", folder)
-        node.stop()
-        shutil.copytree(node.directory, earlier)
-        node.start()
-        for number in range(50):
-            data.call("PUT", f"/plain/new-{number}", content)
-        node.tree = ROOT
-        assert "Copied 1 of 2 blocks" in node.cli("backup", "create", folder)
-        assert "Copied 0 of 2 blocks" in node.cli("backup", "create", folder)
-        node.tree = released
-        with pytest.raises(AssertionError, match="written by a newer version"):
-            node.cli("backup", "create", folder)
-        node.stop()
-
-        shutil.rmtree(node.directory)
-        earlier.rename(node.directory)
-        node.start()
-        node.tree = ROOT
-        with pytest.raises(AssertionError, match="holds a newer state than the node"):
-            node.cli("backup", "create", folder)
-        node.stop()
-    finally:
-        node.kill()
-    restored, files = tmp_path / "restored", tmp_path / "files"
-    command("backup", "restore", folder, "--into", restored, check=True)
-    command("-c", restored / "garage.toml", "export", "plain", files, "--offline", check=True)
-    assert [path.read_bytes() for path in files.rglob("new-*")] == [content] * 50

@@ -11,7 +11,7 @@ import pytest
 
 import bootstrap
 import testrun
-from tests.release.archives import releases_with
+from tests.release.archives import FORMAT_1_RELEASE, PREVIOUS_RELEASE, RELEASES, releases_with
 from tests.support import tiers
 
 ROOT = Path(__file__).parents[2]
@@ -189,10 +189,10 @@ def test_the_selection_has_the_pinned_releases_the_mutants_and_the_package():
     assert {"mutants", "packages"} <= set(tiers.WHOLE_IN_CI)
     assert "tests/release" in tiers.SELECTION
     assert tiers.selection_of("tests/release/test_stored_data.py::test_any[ee5fa55e]")
-    upgrade = "tests/release/test_rolling_upgrade.py::test_any"
-    assert tiers.selection_of(f"{upgrade}[036da13a]")
-    assert tiers.selection_of(f"{upgrade}[1225d80]")
-    assert not tiers.selection_of(f"{upgrade}[ee5fa55e]")
+    assert tiers.selection_of("tests/release/test_rolling_upgrade.py::test_any")
+    upgrade = "tests/release/test_cold_upgrade.py::test_any"
+    selected = {release for release in RELEASES if tiers.selection_of(f"{upgrade}[{release}]")}
+    assert selected == {FORMAT_1_RELEASE, PREVIOUS_RELEASE}
     last_cluster = "tests/release/test_stored_data.py::test_cluster_reads_everything[e1a6caac]"
     assert tiers.selection_of(last_cluster)
     for test in (

@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from tests.e2e.conftest import ConsoleNode
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.nodes import program
 from tests.release.released_code import shared_tree
 from tests.sim.folders.drives import LIMITED, Drive, DriveStory
@@ -89,8 +90,11 @@ async def test_a_drive_takes_no_history_to_where_its_owner_could_destroy_it(driv
 
 
 @pytest.mark.timeout(600)
-def test_an_index_is_not_believed_after_an_older_release_has_run(tmp_path, tmp_path_factory):
-    older = shared_tree(WITHOUT_INDEX, tmp_path_factory)
+@pytest.mark.parametrize(("before", "after"), list(itertools.product(Real.restarts, repeat=2)))
+def test_a_stored_index_is_not_believed_if_0_3_0_has_run_since(
+    tmp_path, tmp_path_factory, before, after
+):
+    """The previous release builds the index, and the owner went back from it before the update."""
 
     def switch(how, tree):
         getattr(node, how)()
@@ -100,18 +104,19 @@ def test_an_index_is_not_believed_after_an_older_release_has_run(tmp_path, tmp_p
 
     async def run():
         await story.fill()
-        for before, after in itertools.product(real.restarts, repeat=2):
-            story.tell(before, "and run the older release until", after)
-            switch(before, older)
-            for step in (story.upload, story.delete, story.upload):
-                await step()
-            switch(after, None)
-            assert not any(real.indexed_buckets())
-            real.forget_indexes()
-            await real.compare_index(story.model, story.survey.folders)
+        await real.compare_index(story.model, story.survey.folders)
+        story.tell(before, "and run 0.3.0 until", after)
+        switch(before, shared_tree(WITHOUT_INDEX, tmp_path_factory))
+        for step in (story.upload, story.delete, story.upload):
+            await step()
+        switch(after, None)
+        assert not any(real.indexed_buckets())
+        real.forget_indexes()
         await story.check()
 
-    with SwitchedNode(tmp_path).running(stop=False) as node:
+    node = SwitchedNode(tmp_path)
+    node.tree = shared_tree(PREVIOUS_RELEASE, tmp_path_factory)
+    with node.running(stop=False):
         story = Story(real := Real(node), SEED_OFFSET)
         with story.explained():
             asyncio.run(run())

@@ -8,6 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.nodes import ROOT, program
 from tests.release.released_code import shared_tree
 from tests.services.backup.machine import command
@@ -16,7 +17,8 @@ from tests.support.waiting import until_async
 from tests.web.admin.health.receivers import webhook
 
 pytestmark = pytest.mark.tier("slow")
-RELEASE = "cd694862"
+OLD_HOST = "cd694862"
+"""A friend's box may run any release, and this is the first that has friends."""
 
 
 def run(passphrase, *words, status=0, **variables):
@@ -43,8 +45,8 @@ def continues_without_resending(host, guest):
 def test_a_backup_gets_a_new_passphrase_and_is_carried_home(
     stack, tmp_path, tmp_path_factory, is_old_host
 ):
-    released = shared_tree(RELEASE, tmp_path_factory)
-    host, guest, old, code = befriended(stack, tmp_path, released if is_old_host else ROOT)
+    tree = shared_tree(OLD_HOST, tmp_path_factory) if is_old_host else ROOT
+    host, guest, old, code = befriended(stack, tmp_path, tree)
     back_up(guest)
     (new,) = shown(guest.cli("backup", "passphrase", "friend:ben", timeout=120))
     assert "confirm its passphrase" in guest.cli("backup", "status")
@@ -57,7 +59,8 @@ def test_a_backup_gets_a_new_passphrase_and_is_carried_home(
     disk = tmp_path / "disk"
     host.cli(*(("export", "friend-anna") if is_old_host else ("friend", "export", "anna")), disk)
     assert "does not open" in run(old, "backup", "list", disk, status=1)
-    verify = [*program(released), "backup", "verify", str(disk)]
+    previous = program(shared_tree(PREVIOUS_RELEASE, tmp_path_factory))
+    verify = [*previous, "backup", "verify", str(disk)]
     subprocess.run(verify, env=os.environ | {"GARAGE_BACKUP_PASSPHRASE": new}, check=True)
     run(new, "backup", "restore", disk, "--into", guest.directory)
     continues_without_resending(host, guest)

@@ -1,9 +1,6 @@
 """Tests the import of set-aside rows. set_aside.py explains how one node plays both groups."""
 
 import asyncio
-import subprocess
-import sys
-from functools import partial
 
 import pytest
 
@@ -16,7 +13,6 @@ from garage_lite.core.text.coded import code_of
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.importing.service import Imports
 from tests.release.dataset import SSE_C
-from tests.release.released_code import shared_tree
 from tests.services.transfer.importing.folders import failures, importing_node  # noqa: F401
 from tests.services.transfer.importing.set_aside import (
     LARGE,
@@ -286,20 +282,3 @@ async def test_the_rows_stay_while_it_runs_and_it_resumes_after_a_restart(site, 
     assert resumed.id == record.id and list(failures(resumed)) == ["moved"]
     await site.context.set_aside.delete(NAME)
     assert await contents(site) == {"large": LARGE, "small": b"x"}
-
-
-@pytest.mark.tier("slow")
-@pytest.mark.parametrize("release", ["e1a6caac", "036da13a"])
-async def test_older_releases_refuse_the_record(site, release, tmp_path, tmp_path_factory):
-    async with cut_off(site):
-        await write(site, "a", b"x")
-    path = tmp_path / "imports" / f"{(await imported(site)).id}.json"
-    script = (
-        "import sys; from garage_lite.core import records;"
-        "from garage_lite.services.transfer.importing.record import ImportRecord;"
-        "records.unpack(ImportRecord, records.loads(sys.stdin.read()))"
-    )
-    run = partial(subprocess.run, input=path.read_bytes(), capture_output=True)
-    tree = await asyncio.to_thread(shared_tree, release, tmp_path_factory)
-    done = await asyncio.to_thread(run, [sys.executable, "-c", script], cwd=tree)
-    assert b"ValueError: it has a newer format" in done.stderr
