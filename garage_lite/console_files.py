@@ -1,4 +1,4 @@
-"""The names of the console's files that backups and commands also use."""
+"""The names of the console's files, and of its setup code, that other packages also use."""
 
 from __future__ import annotations
 
@@ -7,3 +7,6 @@ from typing import Final
 ACCOUNT_NAME: Final = "console.json"
 CODE_NAME: Final = "setup-code"
 SETUP_NAME: Final = "setup.json"
+SETUP_CODE_LABEL: Final = "Setup code: "
+"""Precedes the setup code in the log. A report finds the code by it, and leaves it out. The log
+outlives an update, so this text must not change."""

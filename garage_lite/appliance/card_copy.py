@@ -22,6 +22,7 @@ from garage_lite.core.disk.high_water import is_from_older_release
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Files
+from garage_lite.core.records import loads
 from garage_lite.core.tasks import in_background
 from garage_lite.services.backup.sources.settings import CONFIG_NAME
 from garage_lite.updates.settings import load_settings
@@ -38,6 +39,7 @@ RECORDS_FILE: Final = "https/certificates/records.json"
 _HTTPS_FILE: Final = re.compile(
     r"https/(settings\.json|certificates/(records\.json|[\w.-]{1,250}\.pem))", re.ASCII
 )
+_LASTING_FIELDS: Final = ("obtained_ms", "expires_ms", "directory_url")
 _FILE_BYTES_MAX: Final = 128 * KIB
 _COPY_BYTES_MAX: Final = 2 * MIB
 
@@ -132,11 +134,11 @@ class CardCopier:
         """Return the copy without the certificates' files, which change only with their records."""
         https = {}
         if domain := self._read(DOMAIN_FILE):
-            records = json.loads(self._read(RECORDS_FILE) or "{}")
+            records = loads(self._read(RECORDS_FILE) or "{}")
             lasting = {  # The other fields change with every failed attempt.
-                name: {key: each[key] for key in ("obtained_ms", "expires_ms", "directory_url")}
+                name: {key: each[key] for key in _LASTING_FIELDS if key in each}
                 for name, each in records.items()
-                if each["expires_ms"]
+                if each.get("expires_ms")
             }
             https = {DOMAIN_FILE: domain, RECORDS_FILE: json.dumps(lasting)}
         updates = load_settings(self._files, self._directory)

@@ -13,11 +13,11 @@ import logging
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
+from garage_lite.console_files import SETUP_CODE_LABEL
 from garage_lite.core.disk.fs.atomic import replace_whole
 from garage_lite.core.disk.fs.interfaces import home_network
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.card import PROBLEM_NAME
-from garage_lite.core.text.released import SETUP_CODE
 from garage_lite.core.wire.address import url_of
 from garage_lite.web.console.state.context import Console
 
@@ -42,7 +42,7 @@ def notice_text(code: str, hosts: Sequence[str], port: int, *, has_network: bool
         f"{'' if has_network else _NO_NETWORK}"
         "  Open one of these addresses on a computer or phone on the same network:\n"
         f"{addresses}\n"
-        f"  {SETUP_CODE}{code}\n"
+        f"  {SETUP_CODE_LABEL}{code}\n"
         "\n"
     )
 
@@ -68,7 +68,7 @@ async def publishing_setup_notice(
         if text == before:
             return text
         if text:
-            log.warning("This box's console has no password yet. %s%s", SETUP_CODE, code)
+            log.warning("This box's console has no password yet. %s%s", SETUP_CODE_LABEL, code)
         for path in paths:
             directory, _, name = path.rpartition("/")
             try:

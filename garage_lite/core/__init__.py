@@ -23,6 +23,7 @@ nothing of HTTP, S3's wire format or the command line.
     heap        settings of the memory allocator
     tasks       background tasks, cancellation and concurrent steps
     text/       typed input and the formatting of messages
+    migrations/  converts the small records that earlier releases stored
     model/      row types: objects, uploads, buckets, access keys
     layout/     assignment of partitions to nodes
     lsm/        file formats and algorithms of the LSM tree

@@ -1,25 +1,20 @@
-"""The stored form of the records of jobs and services, which older and newer releases share.
+"""The stored form of the records of jobs and services.
 
 A record is a dataclass or a NamedTuple, and its annotations say how to read it. A dataclass is
 stored as a map and a NamedTuple as an array, in which new fields go last. A class that has its own
 methods `pack` and `unpack` is stored as they say.
 
-A field that has its default is left out, so a new field changes nothing until it is used. That
-matters because versions 0.3.0 and older refuse most fields that they don't know. For the same
-reason a default must never change. `stored` names the fields that those versions can't do without.
-Version 0.3.0 reports a mirror's record that it refuses as damaged, but deletes that of a folder job
-or a bucket job.
+A field that has its default is left out, and a field that is missing has its default. A new field
+therefore changes nothing until it is used, and a default must never change. Any other change of a
+record needs a migration (core/migrations/).
 
-Unknown fields are kept. A record that has some is an instance of a subclass that holds them, which
-`dataclasses.replace` and `_replace` preserve. It is equal to the same record without them.
+Unknown fields are kept, because a newer release may have written them during a failed trial. A
+record that has some is an instance of a subclass that holds them, which `dataclasses.replace` and
+`_replace` preserve. It is equal to the same record without them.
 
-A `CodedText` is stored as its English text. Versions up to 0.3.0 have no place for its code, but
-they ignore the first of two JSON members with the same name. `dumps` therefore begins with a second
-member of the first name, which has the codes:
+A `CodedText` is stored as its English text. The codes of a document's texts are in one member:
 
-    {"id": {"No space.": {"messageCode": "full", "values": {}}}, "id": "ab12", "error": "No space."}
-
-If one of them rewrites the file, the text is plain again.
+    {"messageCodes": {"No space.": {"messageCode": "full", "values": {}}}, "error": "No space."}
 """
 
 from __future__ import annotations
@@ -33,6 +28,7 @@ from types import NoneType, UnionType
 from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.migrations.messages import CODES_MEMBER, json_members
 from garage_lite.core.text.coded import codes_in, with_codes
 
 R = TypeVar("R")
@@ -42,7 +38,7 @@ _ALWAYS: Final = object()
 
 
 class _Options(NamedTuple):
-    required: str = ""
+    always_written: str = ""
     transient: str = ""
     as_array: bool | None = None
     is_checked: bool = False
@@ -55,26 +51,30 @@ class _Field(NamedTuple):
     hint: Any
     default: Any
     """In its stored form."""
+    is_required: bool
+    """Whether it has no default, so that a record without it is damaged."""
 
 
 def stored(
-    required: str = "",
+    always_written: str = "",
     *,
     transient: str = "",
     as_array: bool | None = None,
     is_checked: bool = False,
     key: Callable[[str], str] = str,
 ) -> Callable[[type[R]], type[R]]:
-    """Describe a record whose released form differs from the usual one. New records need none.
+    """Describe a record whose stored form differs from the usual one. New records need none.
 
-    The `required` fields are stored even at their defaults, and a record without them is damaged.
-    The `transient` ones are neither written nor read. Both are names with spaces between them.
+    The fields in `always_written` are stored even at their defaults, only because 0.6.0 takes a
+    record without them for damaged. The `transient` ones are neither written nor read. Both are
+    names with spaces between them.
+
     `is_checked` makes a text, number or flag of the wrong type count as damage. `key` returns the
     stored name of a field.
     """
 
     def describe(kind: Any) -> Any:
-        kind._stored = _Options(required, transient, as_array, is_checked, key)
+        kind._stored = _Options(always_written, transient, as_array, is_checked, key)
         return kind
 
     return describe
@@ -105,18 +105,18 @@ def dumps(document: Any, indent: int | None = None) -> bytes:
     """Return JSON that has bytes in hex, and the codes of the texts if `document` is a map."""
     text = json.dumps(document, indent=indent, default=bytes.hex)
     if isinstance(document, dict) and (codes := codes_in(document)):
+        # 0.6.0 finds the codes only under a duplicate of the first name, not in CODES_MEMBER.
         text = f"{json.dumps({next(iter(document)): codes})[:-1]}, {text[1:]}"
     return text.encode()
 
 
 def loads(content: bytes | str) -> Any:
     """Read the result of `dumps`. Raises ValueError."""
-
-    def members(pairs: list[tuple[str, Any]]) -> Any:
-        has_codes = len(pairs) > 1 and pairs[0][0] == pairs[1][0]
-        return with_codes(dict(pairs), pairs[0][1]) if has_codes else dict(pairs)
-
-    return json.loads(content, object_pairs_hook=members)
+    document = json.loads(content, object_pairs_hook=json_members)
+    if isinstance(document, dict) and CODES_MEMBER in document:
+        codes = document.pop(CODES_MEMBER)
+        return with_codes(document, codes)
+    return document
 
 
 def _is_record(hint: Any) -> bool:
@@ -143,9 +143,10 @@ def _layout(kind: Any) -> tuple[list[_Field], _Options]:
     fields = []
     for name, default in defaults.items():
         if name not in options.transient.split():
-            is_always = default is dataclasses.MISSING or name in options.required.split()
+            is_required = default is dataclasses.MISSING
+            is_always = is_required or name in options.always_written.split()
             packed = _ALWAYS if is_always else _pack(hints[name], default)
-            fields.append(_Field(name, options.key(name), hints[name], packed))
+            fields.append(_Field(name, options.key(name), hints[name], packed, is_required))
     return fields, options
 
 
@@ -215,7 +216,7 @@ def _record(kind: Any, data: Any) -> Any:
     values = {
         each.name: _unpack(each.hint, data[each.key], options.is_checked)
         for each in fields
-        if each.key in data or each.default is _ALWAYS
+        if each.key in data or each.is_required
     }
     return (_holding(kind, unknown) if unknown else kind)(**values)
 

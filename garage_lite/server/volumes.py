@@ -35,6 +35,7 @@ from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX
 from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.file_systems import FileSystemWarning, Risk, display_name, risk_of
+from garage_lite.core.migrations.backups import UNNUMBERED_SNAPSHOT
 from garage_lite.core.ports import Files
 from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.web.admin.handlers.durability import file_system_json, file_system_text
@@ -49,7 +50,7 @@ SECRET_FILES: Final = (
 )
 """The files with secrets that a node writes into `metadata_dir`, or an appliance into its own."""
 _SETTINGS_FOLDERS: Final = ("https", "imports", "mirrors", "dynamic-dns")
-_STORE_FOLDERS: Final = (METALOG, "backup-snapshot")
+_STORE_FOLDERS: Final = (METALOG, UNNUMBERED_SNAPSHOT)
 """Their rows include the access keys. The mode of the folder protects their many files."""
 _OWN_CONFIG: Final = (
     b"# Written at the first start.",

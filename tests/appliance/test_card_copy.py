@@ -58,6 +58,17 @@ def test_the_disk_is_used_only_when_a_setting_or_a_certificate_has_changed(card)
     assert copier.update() and read_copy(files, str(meta)).https == {}
 
 
+def test_certificates_are_copied_from_records_with_codes_and_without_defaults(card):
+    files, meta = LocalFiles(), card.with_name("meta")
+    codes = {"No.": {"messageCode": "no", "values": {}}}
+    lasting = {"*.box.test": {"obtained_ms": 1, "expires_ms": 2}}
+    records = {"messageCodes": codes, **lasting, "failed.test": {"error": "No."}}
+    (card / "https/certificates/records.json").write_text(json.dumps(records))
+    assert CardCopier(files, str(card), str(meta), lambda: "attic", lambda: None).update()
+    copied = read_copy(files, str(meta)).https
+    assert json.loads(copied["https/certificates/records.json"]) == lasting
+
+
 def test_a_card_that_is_not_set_up_or_is_damaged_leaves_the_copy_alone(card, caplog):
     files, meta = LocalFiles(), card.with_name("meta")
     copier = CardCopier(files, str(card), str(meta), lambda: "attic", lambda: None)

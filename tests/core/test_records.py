@@ -34,6 +34,20 @@ def test_only_required_and_changed_fields_are_stored():
     assert unpack(Example, loads(content)) == record
 
 
+def test_a_field_that_is_always_written_may_be_missing():
+    assert unpack(Example, {"name": "a"}) == Example("a")
+
+
+@pytest.mark.parametrize("member", ["messageCodes", "name"])
+def test_the_codes_of_messages_are_read_from_their_member_or_from_a_duplicate_one(member):
+    codes = '{"Full.": {"messageCode": "full", "values": {}}}'
+    record = unpack(Example, loads(f'{{"{member}": {codes}, "name": "a", "notes": ["Full."]}}'))
+    assert code_of(record.notes[0]) == "full"
+    assert dumps(pack(record)).decode() == (
+        f'{{"name": {codes}, "name": "a", "count": 0, "notes": ["Full."]}}'
+    )
+
+
 def test_unknown_fields_are_kept_even_in_a_record_that_has_its_default():
     data = {"name": "a", "count": 0, "span": [0, 0, "later"], "other": {"x": 1}}
     record = unpack(Example, data)
@@ -46,7 +60,7 @@ def test_unknown_fields_are_kept_even_in_a_record_that_has_its_default():
     [
         None,
         ["a", 0],
-        {"name": "a"},
+        {"count": 0},
         {"name": "a", "count": "0"},
         {"name": "a", "count": 0, "key": "z"},
         {"name": "a", "count": 0, "span": {}},

@@ -2,9 +2,6 @@
 
 It lies below the backup service, because the repair of blocks reads it before any service starts,
 and the console and the metrics read it too.
-
-The record is stored in two rows. One has everything. The other has what a release with a single
-backup folder reads, so that such a release still starts after an update is rolled back.
 """
 
 from __future__ import annotations
@@ -13,20 +10,18 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.codec import decode, encode
+from garage_lite.core.codec import encode
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.migrations.backups import FOLDER_ROW, backup_record
 from garage_lite.core.records import pack, stored, unpack
-from garage_lite.core.text.coded import code_of, coded, codes_in
-from garage_lite.core.text.released import received
+from garage_lite.core.text.coded import code_of, coded, codes_in, with_codes
 
 TAG: Final = 1
-STATE_NAME: Final = "backups"
 DESTINATIONS_NAME: Final = "backup destinations"
-STATE_NAMES: Final = (STATE_NAME, DESTINATIONS_NAME)
 FRIENDS_STATE: Final = "friends"
 FORMER_MEMBERS_STATE: Final = "former cluster"
 """The ids of the members of the cluster that the node was restored from, as a JSON list."""
-CLUSTER_STATE_NAMES: Final = (*STATE_NAMES, FRIENDS_STATE, FORMER_MEMBERS_STATE)
+CLUSTER_STATE_NAMES: Final = (FOLDER_ROW, DESTINATIONS_NAME, FRIENDS_STATE, FORMER_MEMBERS_STATE)
 """What a restored cluster needs of one member's state to continue its backups."""
 SECRETS_NAME: Final = "backup-secrets.json"
 """The file in the metadata directory with the destinations' passphrases and credentials."""
@@ -79,7 +74,7 @@ class GoodBackup(NamedTuple):
     objects: int
     size: int
     left_out: tuple[bytes, ...] = ()
-    """The ids of the buckets that the owner left out. An older release rejects this field."""
+    """The ids of the buckets that the owner left out."""
 
 
 class OldVersions(NamedTuple):
@@ -195,7 +190,7 @@ class ScheduleOptions:
 
 
 class BackupSchedule(NamedTuple):
-    """One scheduled destination. New fields go last; the first five are in both rows."""
+    """One scheduled destination. New fields go last."""
 
     address: str
     interval_s: int
@@ -330,13 +325,6 @@ class BackupSchedule(NamedTuple):
         return self.is_rotated and now_ms > self.oldest_disk_ms + allowed_ms
 
 
-def _with_code(result: Any, codes: Mapping[str, object]) -> Any:
-    """Give its code to the message of a stored failure or verification."""
-    if result is None or not (text := result[1]):
-        return result
-    return result._replace(**{result._fields[1]: received(text, codes.get(text))})
-
-
 @dataclass(frozen=True, slots=True)
 class BackupRecord:
     destinations: tuple[BackupSchedule, ...] = ()
@@ -439,49 +427,23 @@ class BackupRecord:
 
     def rows(self) -> dict[str, bytes]:
         """Return the state to store, by name. The rows must be written together."""
+        schedules = [pack(each) for each in self.destinations]
+        good = self.last_good and pack(self.last_good)
+        return {
+            # The last field says that this row is the whole record.
+            DESTINATIONS_NAME: encode(TAG, [schedules, good, codes_in(schedules), True]),
+            FOLDER_ROW: self._folder_row(),
+        }
+
+    def _folder_row(self) -> bytes:
+        """Only 0.6.0 needs this row. Without it, that release drops the scheduled folders."""
         folder, good = self.schedule, self.last_good
         failure = folder and folder.failure
-        single = [folder and folder[:5], good and good[:4], failure and pack(failure)]
-        schedules = [pack(each) for each in self.destinations]
-        return {
-            STATE_NAME: encode(TAG, single),
-            DESTINATIONS_NAME: encode(TAG, [schedules, good and pack(good), codes_in(schedules)]),
-        }
+        return encode(TAG, [folder and folder[:5], good and good[:4], failure and pack(failure)])
 
     @classmethod
     def load(cls, get: Callable[[str], bytes | None]) -> BackupRecord:
-        """Read the stored rows. The row of the single folder has the last word, because an older
-        release may have changed it. Raises StorageFailed."""
-        single, several = get(STATE_NAME), get(DESTINATIONS_NAME)
-        folder, good, failure = decode(single, TAG) if single else (None, None, None)
-        schedules, *more = decode(several, TAG) if several else [()]
-        codes: Any = more[1] if len(more) > 1 else {}
-        destinations = tuple(
-            each._replace(
-                failure=_with_code(each.failure, codes),
-                verification=_with_code(each.verification, codes),
-            )
-            for each in unpack(list[BackupSchedule], schedules)
-        )
-        if good and more and more[0] and more[0][:4] == good:
-            record = cls(destinations, unpack(GoodBackup, more[0]))
-        else:
-            record = cls(destinations, GoodBackup(*good) if good else None)
-        before = record.schedule
-        if folder is None:
-            others = (each for each in record.destinations if not each.is_folder)
-            return replace(record, destinations=tuple(others))
-        address, interval_s, since_ms, good_ms, run = folder
-        if record.find(address) is None:
-            record = record.scheduled(address, interval_s, since_ms, run, before and before.address)
-        record = record.changed(
-            address,
-            interval_s=interval_s,
-            since_ms=since_ms,
-            good_ms=good_ms,
-            run=run,
-            failure=_with_code(unpack(FailedRun, failure), codes) if failure else None,
-        )
-        if (last := record.last_good) is not None and last[:2] == (good_ms, address):
-            return record.changed(address, objects=last.objects, size=last.size)
-        return record
+        """Read the record from the node's state. Raises StorageFailed."""
+        schedules, good, codes = backup_record(get(DESTINATIONS_NAME), get)
+        destinations = unpack(list[BackupSchedule], with_codes(schedules, codes))
+        return cls(tuple(destinations), unpack(GoodBackup, good) if good else None)

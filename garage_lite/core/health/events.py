@@ -7,7 +7,7 @@ events.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Any, Final
@@ -24,8 +24,8 @@ from garage_lite.core.health.conditions import (
 )
 from garage_lite.core.health.disks import Cause, DiskState
 from garage_lite.core.health.kinds import REFUSES_WRITES, TURNED_OFF, HealthCondition, kind_named
+from garage_lite.core.migrations.messages import event_detail
 from garage_lite.core.text.coded import pack_codes, unpack_codes
-from garage_lite.core.text.released import received
 
 EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
@@ -57,14 +57,6 @@ class HealthEvent:
         return [self.at_ms, self.turn.value, about.kind.name, about.node, pack_codes(about.detail)]
 
 
-def read_detail(stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the detail of a condition that was stored or sent, with the code of its reason."""
-    detail = unpack_codes(stored)
-    if isinstance(reason := detail.get("reason"), str):
-        detail["reason"] = received(reason)
-    return detail
-
-
 def read_events(stored: Any) -> list[HealthEvent]:
     """Decode a list of `HealthEvent.pack` results. It keeps the kinds of a newer version, and skips
     entries of another form."""
@@ -73,7 +65,8 @@ def read_events(stored: Any) -> list[HealthEvent]:
         match each:
             case [int() as at_ms, str() as turn, str() as kind, str() as node, dict() as detail]:
                 try:
-                    about = HealthCondition(kind_named(kind), node, read_detail(detail))
+                    detail = event_detail(unpack_codes(detail))
+                    about = HealthCondition(kind_named(kind), node, detail)
                     events.append(HealthEvent(at_ms, Transition(turn), about))
                 except ValueError:
                     continue

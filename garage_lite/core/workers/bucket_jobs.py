@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
 from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import BucketId
+from garage_lite.core.migrations.jobs import bucket_job
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.records import pack, stored
@@ -45,7 +46,7 @@ FAILURES_MAX: Final = 100
 """Maximum failed keys that a report names. All are counted."""
 RETRY_SECONDS: Final = 2.0
 _POSITION: Final = "position"
-"""Version 0.3.0 continues a job from this key of its request."""
+"""The key of a job's request that has its last checkpoint."""
 _INTERRUPTED: Final = (
     "The job was interrupted when the node stopped, and its last changes may not be counted. Run it"
     " again to finish it."
@@ -199,7 +200,7 @@ class BucketJobs:
 
     def __init__(self, services: JobServices, runner: WorkerRunner, files: JobFiles) -> None:
         self.services, self._runner = services, runner
-        self._store = JobStore(BucketReport, files)
+        self._store = JobStore(BucketReport, files, migrate=bucket_job)
         self._running: dict[str, BucketJob] = {}
 
     async def load(self) -> BucketJobs:

@@ -13,8 +13,9 @@ from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.health.backups import SECRETS_NAME, PassphraseRequired, ScheduleOptions
 from garage_lite.core.limits import MIB
+from garage_lite.core.migrations.backups import FORMER_PASSPHRASE, backup_secrets
 from garage_lite.core.ports import Files
-from garage_lite.core.records import dumps, loads, pack, stored, unpack
+from garage_lite.core.records import dumps, loads, pack, unpack
 from garage_lite.services.backup.passphrase import as_generated, normal_passphrase
 
 log = logging.getLogger(__name__)
@@ -22,12 +23,8 @@ log = logging.getLogger(__name__)
 UNSCHEDULED_MAX: Final = 32
 """Unconfirmed passphrases that are kept for destinations that are no longer scheduled."""
 FORMER_MAX: Final = 4
-_FORMER: Final = "\0former "
-"""Former passphrases are stored as entries of their own, whose keys add this to the address. That
-is where version 0.3.0 keeps them."""
 
 
-@stored(transient="former")
 @dataclass(frozen=True, slots=True)
 class Secrets:
     """The secrets of one destination."""
@@ -107,21 +104,15 @@ def with_passphrase(content: bytes, address: str, typed: str) -> bytes:
 
 
 def _decode(content: bytes) -> dict[str, Secrets]:
-    by_address: dict[str, Secrets] = {}
-    for key, each in unpack(dict[str, Secrets], loads(content)).items():
-        address, is_former, _ = key.partition(_FORMER)
-        if not is_former:
-            by_address[address] = each
-        elif (own := by_address.get(address)) and each.passphrase:
-            by_address[address] = replace(own, former=(*own.former, each.passphrase))
-    return by_address
+    return unpack(dict[str, Secrets], backup_secrets(loads(content)))
 
 
 def _encode(by_address: dict[str, Secrets]) -> bytes:
-    entries = {address: pack(each) for address, each in by_address.items()}
+    # 0.6.0 ignores the field `former`, and finds each of those in an entry of its own.
+    entries = {address: pack(replace(each, former=())) for address, each in by_address.items()}
     for address, each in by_address.items():
         for number, former in enumerate(each.former):
-            entries[f"{address}{_FORMER}{number}"] = pack(Secrets(former))
+            entries[f"{address}{FORMER_PASSPHRASE}{number}"] = pack(Secrets(former))
     return dumps(entries, indent=1)
 
 

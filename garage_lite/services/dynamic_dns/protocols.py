@@ -63,10 +63,6 @@ def _is_at(settings: DnsSettings, domains: tuple[str, ...]) -> bool:
     return f".{urlsplit(settings.server).hostname}".removesuffix(".").endswith(domains)
 
 
-def is_dynu(settings: DnsSettings) -> bool:
-    return _is_at(settings, _DYNU)
-
-
 def publishable(settings: DnsSettings, found: PublicAddresses) -> PublicAddresses:
     """Return the addresses that the provider can take. An update at OVH has only one."""
     return PublicAddresses(found.ipv4) if found.ipv4 and _is_at(settings, _OVH) else found
@@ -76,7 +72,7 @@ def queries(settings: DnsSettings, found: PublicAddresses) -> list[dict[str, str
     """Return the query of each request of one update."""
     if settings.protocol != DUCKDNS:
         query = {"hostname": settings.name, "myip": ",".join(filter(None, found))}
-        if is_dynu(settings):  # Without "no", Dynu takes the sender's address.
+        if _is_at(settings, _DYNU):  # Without "no", Dynu takes the sender's address.
             query |= {"myip": found.ipv4 or "no", "myipv6": found.ipv6 or "no"}
         elif _is_at(settings, _OVH):
             query["system"] = "dyndns"

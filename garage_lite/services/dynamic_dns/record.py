@@ -12,13 +12,7 @@ from typing import Final
 from garage_lite.core.backoff import backoff
 from garage_lite.core.records import stored
 from garage_lite.core.schedule import SET_BACK_MS
-from garage_lite.core.text.released import may_have_passed
-from garage_lite.services.dynamic_dns.protocols import (
-    PublicAddresses,
-    Retry,
-    UpdateFailed,
-    is_dynu,
-)
+from garage_lite.services.dynamic_dns.protocols import PublicAddresses, Retry, UpdateFailed
 from garage_lite.services.dynamic_dns.settings import DUCKDNS, DnsSettings
 
 MINUTE_MS: Final = 60_000
@@ -119,16 +113,6 @@ class DnsRecord:
             failed_ms=now_ms,
             pause_ms=pause_ms,
             may_differ=self.may_differ or was_sent,
-        )
-
-    def upgraded(self, settings: DnsSettings) -> DnsRecord:
-        """Return a record of version 0.2.0 without a stop that may have had a passing cause. That
-        version also sent Dynu the IPv6 address in a form that Dynu does not read."""
-        is_resumed = self.is_stopped and may_have_passed(self.error)
-        return replace(
-            self,
-            is_stopped=self.is_stopped and not is_resumed,
-            may_differ=is_resumed or (is_dynu(settings) and bool(self.ipv6)),
         )
 
     def after_change(self, old: DnsSettings, new: DnsSettings) -> DnsRecord:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import StorageFailed
+from garage_lite.core.migrations.dynamic_dns import dynamic_dns
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import pack, unpack
 from garage_lite.core.text.coded import coded
@@ -53,12 +54,9 @@ class DynamicDns:
     async def start(self) -> DynamicDns:
         """Load the file and start the schedule. Raises StorageFailed."""
         try:
-            if (stored := await self._files.read(FILE)) is not None:
+            if (stored := dynamic_dns(await self._files.read(FILE))) is not None:
                 settings = unpack(DnsSettings, stored["settings"])
-                record = unpack(DnsRecord, {"may_differ": False, **stored["record"]})
-                if "may_differ" not in stored["record"]:  # Version 0.2.0 wrote the file.
-                    record = record.upgraded(settings)
-                self.settings, self.record = settings, record
+                self.settings, self.record = settings, unpack(DnsRecord, stored["record"])
         except (ValueError, KeyError, TypeError):
             log.error(DAMAGED)
             self.record = DnsRecord(error=DAMAGED, is_stopped=True)

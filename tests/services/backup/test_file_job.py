@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -128,10 +129,13 @@ async def test_a_restore_keeps_what_was_written_or_deleted_later(monkeypatch, is
         await node.objects.delete(await node.catalog.find("copy"), b"11")
     link.is_down = False
     async with serving(host, link) as (running, service):
+        if is_from_0_4:
+            ((path, content),) = host.contents("/node/meta/bucket-jobs").items()
+            stored = json.loads(content)
+            del stored["request"]["position"]["confirmed"]
+            host.write(path, json.dumps(stored).encode())
         jobs = await jobs_of(running)
         (report,) = jobs.of(None, NodeFileRestore.kind)
-        if is_from_0_4:
-            del report.request["position"]["confirmed"]
         jobs.start(job := NodeFileRestore.continuing(service, jobs.services, report))
         await job.job.wait()
         expected = dict(list(PHOTOS.items())[:10]) | {"10": b"later work"}

@@ -4,13 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import (
     DESTINATIONS_MAX,
     INCOMPLETE,
     OLDER_DAMAGE,
-    STATE_NAME,
     BackupRecord,
     CheckPass,
     FailedRun,
@@ -26,9 +24,9 @@ from garage_lite.core.health.events import (
     still_open,
 )
 from garage_lite.core.health.kinds import HealthCondition
+from garage_lite.core.migrations.messages import with_sentence_code
 from garage_lite.core.records import unpack
 from garage_lite.core.text.coded import with_code
-from garage_lite.core.text.released import received
 from garage_lite.services.backup.api.conditions import BACKUP_FAILED
 from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.due import (
@@ -83,18 +81,10 @@ def test_only_a_single_folder_is_replaced_without_being_asked():
         full.replaced_by("/new", add=True)
 
 
-def test_the_row_of_a_single_folder_keeps_its_form_and_has_the_last_word():
+def test_a_record_survives_saving():
     record = BOTH.succeeded(GoodBackup(7, "/usb", 1, 2)).failed("/usb", FailedRun(9, "full"))
     record = record.changed(FRIEND, verification=Verification(1, "x", True), is_encrypted=True)
-    rows = record.rows()
-    assert BackupRecord.load(rows.get) == record
-    single = [["/usb", 86_400, 0, 7, 0], [7, "/usb", 1, 2], [9, "full"]]
-    assert decode(rows[STATE_NAME], 1) == single
-    released = BackupRecord.load({STATE_NAME: rows[STATE_NAME]}.get)
-    assert released == record.without([FRIEND]) and released.schedule.suggests_history
-    for folder, addresses in ((None, [FRIEND]), (["/new", 60, 0, None, 3], [FRIEND, "/new"])):
-        changed = BackupRecord.load({**rows, STATE_NAME: encode(1, [folder, None, None])}.get)
-        assert [each.address for each in changed.destinations] == addresses
+    assert BackupRecord.load(record.rows().get) == record
 
 
 def check(events, *backups):
@@ -166,7 +156,9 @@ def test_incomplete_runs_are_soon_repeated_only_at_the_interval(lost_blocks, una
         record, hours = BackupRecord().scheduled("/usb", 86_400, 0), []
         for hour in range(60):
             if is_run_due(record.schedule, hour * 3_600_000, **options):
-                record = record.failed("/usb", FailedRun(hour * 3_600_000, received(message)))
+                record = record.failed(
+                    "/usb", FailedRun(hour * 3_600_000, with_sentence_code(message))
+                )
                 record = BackupRecord.load(record.rows().get)
                 hours.append(hour)
         return hours
@@ -177,10 +169,8 @@ def test_incomplete_runs_are_soon_repeated_only_at_the_interval(lost_blocks, una
     assert hours_of_runs("The disk is full.") == list(range(60))
 
 
-@pytest.mark.parametrize(
-    "error", ["The generation from May 1 lacks data.", with_code("Any words", OLDER_DAMAGE)]
-)
-def test_damage_of_older_generations_is_known_after_a_restart(error):
+def test_damage_of_older_generations_is_known_after_a_restart():
+    error = with_code("Any words", OLDER_DAMAGE)
     record = DAILY.changed("/usb", verification=Verification(1, error))
     assert BackupRecord.load(record.rows().get).schedule.has_only_older_damage
 

@@ -1,7 +1,6 @@
 """Tests that only a provider's own refusal stops the updates, and the forms of some providers."""
 
 import json
-from dataclasses import replace
 
 import pytest
 
@@ -130,5 +129,3 @@ def test_each_provider_gets_the_addresses_in_its_form(host, found, sent):
     assert queries(settings, wanted) == [{"hostname": "a.example.org", **sent}]
     record = DnsRecord().succeeded(wanted, 1)
     assert record.to_send(settings, wanted, 2) is None
-    is_resent = host == "api.dynu.com" and found[1] is not None
-    assert record.upgraded(settings) == replace(record, may_differ=is_resent)

@@ -39,11 +39,11 @@ from garage_lite.core.health.losses import (
     without,
 )
 from garage_lite.core.layout.lost_nodes import Verdict, verdict
+from garage_lite.core.migrations.losses import losses_state
 from garage_lite.core.model.rowkeys import EVENT_LOGS, Table
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.specs import TABLE_NAMES
-from garage_lite.core.text.coded import code_json, code_of
-from garage_lite.core.text.released import received
+from garage_lite.core.text.coded import code_json, code_of, restored
 
 log = logging.getLogger(__name__)
 
@@ -54,7 +54,7 @@ UNACCEPTED_FACT: Final = "unacceptedLoss"
 REPAIR_FACT: Final = "repairing"
 """The mesh fact for `RepairStatus.is_pending`. A cluster's backups then keep their generations."""
 _ROW: Final = "losses"
-"""[1, follow-ups, files whose damage is settled, [time, reason] of the last recovery or nil,
+"""[1, follow-ups, files whose damage is settled, [time, reason, code] of the last recovery or nil,
 kinds of the final losses of rows, damaged SSTables, [count, prefixes] of unreadable objects,
 checksums of the losses for which the blocks were checked]. The kinds stand in for the record if its
 file is deleted."""
@@ -100,9 +100,9 @@ class LossTracker:
         with suppress(DamagedRow):  # the damage is a loss, which requests every follow-up
             self._saved = state.get(_ROW) or _NOTHING
         self._is_first_run = self._saved is _NOTHING
-        due, settled, recovery, kinds, *more = decode(self._saved, _TAG)
-        damaged, unreadable = (more or decode(_NOTHING, _TAG)[4:])[:2]
-        self._checked: list[int] = more[2] if len(more) > 2 else []
+        fields = losses_state(decode(self._saved, _TAG))
+        due, settled, recovery, kinds, damaged, unreadable, checked, *_ = fields
+        self._checked: list[int] = checked
         """The losses that have had their presence check, which a restart does not repeat."""
         self._damaged: list[str] = damaged
         """The SSTables that the last run knew to be damaged."""
@@ -113,7 +113,7 @@ class LossTracker:
         self.due = {each for each in FollowUp if each.value in due}
         self.last_recovery: tuple[int, str] | None = recovery and (
             recovery[0],
-            received(*recovery[1:3]),
+            restored(*recovery[1:3]),
         )
         """When the peers last restored what this node had lost, and why they had to."""
         self._settled: list[str] = settled

@@ -116,9 +116,17 @@ class JobFiles:
 class JobStore(Generic[R]):
     """The records of one kind of job, by name. Methods raise OSError unless they say otherwise."""
 
-    def __init__(self, kind: type[R], files: JobFiles, ended: JobFiles | None = None) -> None:
-        """With `ended`, outcomes are kept apart, so that `files` shows whether there is work."""
-        self.files, self._kind, self._ended = files, kind, ended
+    def __init__(
+        self,
+        kind: type[R],
+        files: JobFiles,
+        ended: JobFiles | None = None,
+        *,
+        migrate: Callable[[Any], Any] = lambda document: document,
+    ) -> None:
+        """With `ended`, outcomes are kept apart, so that `files` shows whether there is work.
+        `migrate` converts a stored document to its current form (core/migrations/jobs.py)."""
+        self.files, self._kind, self._ended, self._migrate = files, kind, ended, migrate
         self.records: dict[str, R] = {}
         """Oldest first."""
         self.damaged: dict[str, ValueError] = {}
@@ -134,7 +142,8 @@ class JobStore(Generic[R]):
         for name, document in (active | ended).items():
             self._marks[name] = None
             try:
-                if not isinstance(started(record := unpack(self._kind, document)), int):
+                record = unpack(self._kind, self._migrate(document))
+                if not isinstance(started(record), int):
                     raise ValueError("its time is not a number")
                 found[name] = record
             except ValueError as error:
@@ -146,7 +155,7 @@ class JobStore(Generic[R]):
     async def read(self, name: str) -> R | None:
         """Return one record without listing it. Raises ValueError if it is damaged."""
         document = await self.files.read(name)
-        return None if document is None else unpack(self._kind, document)
+        return None if document is None else unpack(self._kind, self._migrate(document))
 
     def running(self: JobStore[S]) -> list[S]:
         """Return the jobs that have not ended. After `load`, these are the ones to resume."""

@@ -16,7 +16,6 @@ from garage_lite.core.disk.monitored_files import run_on_disk
 from garage_lite.core.errors import ClusterKeyUnavailable, DiskFull, Unavailable
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.ids import BlockHash, BucketId
-from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.records import unpack
 from garage_lite.core.tasks import cancel_and_wait
@@ -63,8 +62,7 @@ class NodeFileRestore(FileRestoreJob):
         request = unpack(FileRequest, report.request)
         self = cls(backups, services, BucketId(bytes.fromhex(report.bucket_id)), request)
         self.position = unpack(Position, report.position)
-        began = Confirmation(created_ms=report.started_ms, created_clock=report.started_ms * 1000)
-        self.position.confirmed = self.take_over(report, self.position.confirmed or began)
+        self.position.confirmed = self.take_over(report, self.position.confirmed)
         return self
 
     @property

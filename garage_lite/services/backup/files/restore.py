@@ -96,10 +96,11 @@ _KEPT: Final = "Some objects were written or deleted after the restore began, an
 class Position:
     """How far a job has come. Keys are in hex. Its counts are those of exactly these keys."""
 
+    confirmed: Confirmation
     backup: str = ""
     made_ms: int | None = None
-    """The backup's id and the time of the generation, once it has been opened. With `history` it
-    is the requested time, so that an older release refuses to continue from a wrong generation."""
+    """The backup's id and the time of the generation, once it has been opened. With `history`, and
+    for an Undo, it is the requested time."""
     after: str | None = None
     """The last key that was begun."""
     unfinished: list[str] = field(default_factory=list)
@@ -110,14 +111,11 @@ class Position:
     """A pause of the destination from before the job began, which does not apply to it."""
     names_file: str | None = None
     """The file that names all objects which were not restored, if there are any."""
-    confirmed: Confirmation | None = None
-    """Version 0.4.0 stored only the time of the start."""
     generations: list[int] = field(default_factory=list)
     """With `history`, the times of the generations."""
     progress: RestoreProgress | None = None
     undo_generations: list[int] = field(default_factory=list)
-    """An Undo has these two. Given `generations`, an older release would go on by going back in
-    time."""
+    """For an Undo, the times of the generations. Only an Undo has `progress`."""
     has_backup_days: bool = False
     """Whether the days of `progress` include those of the generations."""
 

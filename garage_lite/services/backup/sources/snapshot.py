@@ -13,6 +13,7 @@ from typing import Final
 from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.errors import DiskFull
+from garage_lite.core.migrations.backups import UNNUMBERED_SNAPSHOT
 from garage_lite.node import Node
 from garage_lite.services.backup.host import Host, InThread
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -21,8 +22,7 @@ log = logging.getLogger(__name__)
 
 NO_LAYOUT: Final = "This node has no layout yet, so it has no data to back up."
 _PREFIX: Final = "backup-snapshot"
-_NAME: Final = re.compile(rf"{_PREFIX}(-\d+)?")
-"""Earlier releases had one snapshot, without a number."""
+_NAME: Final = re.compile(rf"{_PREFIX}-\d+|{UNNUMBERED_SNAPSHOT}")
 _numbers: Final = itertools.count(1)
 _in_use: Final[set[str]] = set()
 

@@ -26,7 +26,6 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.tasks import in_background
 from garage_lite.core.text.coded import code_of
 from garage_lite.core.text.plurals import format_count
-from garage_lite.core.text.released import received
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.client import errors as remote
 from garage_lite.services.transfer.client.backoff import Backoff, may_pass
@@ -184,7 +183,7 @@ class ImportSteps(ABC):
             report.notes = [
                 n
                 for n in report.notes
-                if n.bucket != name or code_of(received(n.message)) not in _NOTES_OF_EVERY_PASS
+                if n.bucket != name or code_of(n.message) not in _NOTES_OF_EVERY_PASS
             ]
             if not await copy_bucket(source, destination, report, name, options):
                 return

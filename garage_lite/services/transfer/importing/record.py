@@ -19,7 +19,8 @@ SETTINGS_CHARS_MAX: Final = 256 * 1024
 """The notes about the settings of all buckets."""
 CAUSES_MAX: Final = 40
 PLACES_MAX: Final = 20
-SET_ASIDE_FORMAT: Final = 3
+_KNOWN_FORMATS: Final = (1, 2, 3)
+"""They mean the same. Releases up to 0.6.0 stored 2 and 3 for imports with certain options."""
 LEFT_DELETED: Final = "import.left_deleted"
 """The code of the note about set-aside files whose names the cluster has deleted since."""
 
@@ -83,7 +84,7 @@ class FolderAccess:
 
 @dataclass(frozen=True, slots=True)
 class FolderCredentials:
-    """Saved in place of `Credentials`. An older release can't read it, and ends the import."""
+    """Saved in place of `Credentials`."""
 
     id: str
     folder: FolderAccess
@@ -145,18 +146,16 @@ class ImportRecord:
     key_notes: list[tuple[str, str]] = field(default_factory=list)
     """Like `BucketRecord.notes`, about Garage's access keys."""
     format: int = 1
-    """2 with `check` or `keep_both`, and 3 with `set_aside`, so that no older release resumes it as
-    another kind of import."""
+    """A later release raises it for an import that this one must not resume."""
     causes: list[Cause] = field(default_factory=list)
     list_bytes: dict[str, int] = field(default_factory=dict)
     confirmation: Confirmation | None = None
-    """None if an older release began the import, until it resumes."""
+    """None until the import has begun."""
     set_aside: str = ""
     """The name of the set-aside rows that are the source. The job then fills in `buckets`."""
 
     def __post_init__(self) -> None:
-        newest = 2 if self.options.check or self.options.keep_both else 1
-        if self.format not in (1, SET_ASIDE_FORMAT if self.set_aside else newest):
+        if self.format not in _KNOWN_FORMATS:
             raise ValueError("it has a newer format")
 
     def count_cause(self, bucket: str, key: str, why: str, *, is_change: bool = False) -> None:

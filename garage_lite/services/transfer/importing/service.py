@@ -23,6 +23,7 @@ from garage_lite.core.errors import (
     NotAllowedHere,
     StorageFailed,
 )
+from garage_lite.core.migrations.jobs import import_record
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.store.catalog.names import check_bucket_name
 from garage_lite.core.text.coded import coded
@@ -39,7 +40,6 @@ from garage_lite.services.transfer.importing.journal import Journal
 from garage_lite.services.transfer.importing.outage import SourceOutage
 from garage_lite.services.transfer.importing.probe import Found, probe
 from garage_lite.services.transfer.importing.record import (
-    SET_ASIDE_FORMAT,
     BucketRecord,
     Credentials,
     FolderAccess,
@@ -67,7 +67,8 @@ class Imports:
     def __init__(self, context: ImportContext) -> None:
         self._context = context
         files = JobFiles(context.files, context.directory)
-        self._store, self._credentials = JobStore(ImportRecord, files), JobStore(Credentials, files)
+        self._store = JobStore(ImportRecord, files, migrate=import_record)
+        self._credentials = JobStore(Credentials, files)
         self._folders = JobStore(FolderCredentials, files)
         self._folder: FolderAccess | None = None
         """The source of the latest import, if that is a folder."""
@@ -185,7 +186,6 @@ class Imports:
         storage = self._context.storage
         id, now_ms = storage.entropy.token(8).hex(), storage.clock.now_ms()
         record = ImportRecord(id, name, "", options, False, [BucketRecord(bucket)], now_ms)
-        record.format = 2 if options.check or options.keep_both else 1
         running = await asyncio.shield(self._begin(record, access))
         if self._folder is not None and self._folder.secret != access.secret:
             await release(self._context, access)  # The same import already has a reader.
@@ -203,7 +203,6 @@ class Imports:
                 is_whole_source=True,
                 buckets=[],
                 started_ms=storage.clock.now_ms(),
-                format=SET_ASIDE_FORMAT,
                 set_aside=name,
             )
             return await asyncio.shield(self._begin(record, FolderAccess(record.url)))
@@ -241,9 +240,8 @@ class Imports:
         self, record: ImportRecord, access: SourceAccess | FolderAccess, *, is_resumed: bool
     ) -> None:
         estimate, clock = Estimate(), self._context.storage.clock
-        confirmed = record.confirmation = record.confirmation or Confirmation(
-            created_ms=record.started_ms, created_clock=record.started_ms * 1000
-        )
+        confirmed = record.confirmation
+        assert confirmed is not None
         confirmed.was_interrupted, confirmed.launched_us = is_resumed, clock.monotonic_us()
         self._folder = None
         work: ImportSteps

@@ -21,12 +21,13 @@ from garage_lite.core.health.conditions import (
     conditions,
 )
 from garage_lite.core.health.disks import Cause, DiskRole, DiskState
-from garage_lite.core.health.events import HealthEvent, read_detail, still_open
+from garage_lite.core.health.events import HealthEvent, still_open
 from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.kinds import REFUSES_WRITES, HealthCondition, kind_named
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.membership import Membership
+from garage_lite.core.text.coded import unpack_codes
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.fan_out import on_nodes
 from garage_lite.web.admin.handlers.cluster import (
@@ -286,7 +287,7 @@ def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[
     for each in report.get("troubles") or ():
         match each:
             case {"kind": str(kind), "detail": dict(detail)}:
-                found.append(HealthCondition(kind_named(kind), node, read_detail(detail)))
+                found.append(HealthCondition(kind_named(kind), node, unpack_codes(detail)))
     return found
 
 

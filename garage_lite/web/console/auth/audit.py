@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.limits import KIB
+from garage_lite.core.migrations.console import audit_entry
 from garage_lite.core.model.accounts import NODE_ADMIN
 from garage_lite.core.ports import Clock, Files
 
@@ -73,7 +74,7 @@ class AuditLog:
         self._unsaved = False
         try:
             text = read_whole(files, f"{directory}/{NAME}", _FILE_BYTES_MAX)
-            self._entries.extend(dict(line) for line in json.loads(text or b"[]"))
+            self._entries.extend(audit_entry(dict(line)) for line in json.loads(text or b"[]"))
         except (OSError, ValueError, TypeError) as error:
             log.warning("The audit log can't be read: %s", error)
 
@@ -129,7 +130,7 @@ class AuditLog:
     def _drop_one(self) -> None:
         """Drop the oldest entry of the account that has most, so that nobody can push out the
         entries of the others."""
-        accounts = [str(each.get("account", NODE_ADMIN)) for each in self._entries]
+        accounts = [str(each["account"]) for each in self._entries]
         del self._entries[accounts.index(Counter(accounts).most_common(1)[0][0])]
 
     async def _save(self) -> None:

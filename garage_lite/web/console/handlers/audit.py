@@ -11,12 +11,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final, TypeGuard
 
 from aiohttp import web
 
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.ids import BucketId, NodeId
+from garage_lite.core.migrations.console import with_audit_details
 from garage_lite.core.model.access_keys import AccessKey
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.catalog.bucket_rows import local_aliases_of
@@ -289,14 +291,8 @@ def _result(response: web.StreamResponse) -> Mapping[str, Any]:
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:
-    """An entry that an earlier release wrote has only ids. It gets the current names."""
-    entries = ctx.console.audit.entries()
-    for index, entry in enumerate(entries):
-        if "details" not in entry:
-            fields = {"id": entry.get("about")}
-            details = details_of(_admin(ctx), entry.get("action", ""), fields)
-            entries[index] = {**entry, "details": details}
-    return as_json(entries)
+    find_details = partial(details_of, _admin(ctx))
+    return as_json([with_audit_details(each, find_details) for each in ctx.console.audit.entries()])
 
 
 ROUTES: Final = (Route("GET", "/api/audit", show),)

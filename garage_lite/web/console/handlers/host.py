@@ -22,8 +22,8 @@ from typing import Any, Final
 from aiohttp import web
 
 from garage_lite import __version__
+from garage_lite.console_files import SETUP_CODE_LABEL
 from garage_lite.core.limits import MIB
-from garage_lite.core.text.released import SETUP_CODE
 from garage_lite.privileged.protocol import HOSTNAME, Refused
 from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
@@ -110,7 +110,7 @@ async def report(ctx: RequestContext) -> web.StreamResponse:
     whole = "\n".join(f"== {title} ==\n{text}" for title, text in sections.items() if text)
     return web.Response(
         # The owner may have chosen the code, and use it again for another card.
-        text=re.sub(rf"{SETUP_CODE}\S+", f"{SETUP_CODE}(left out)", whole),
+        text=re.sub(rf"{SETUP_CODE_LABEL}\S+", f"{SETUP_CODE_LABEL}(left out)", whole),
         headers={
             "Content-Disposition": 'attachment; filename="garage-lite-report.txt"',
             "Cache-Control": "no-store",

@@ -16,6 +16,7 @@ from garage_lite.console_files import SETUP_NAME
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB
+from garage_lite.core.migrations.console import wizard_drafts
 from garage_lite.core.ports import Files
 
 _FILE_BYTES_MAX: Final = 64 * KIB
@@ -92,7 +93,8 @@ class WizardProgress:
             if text is not None:
                 found = json.loads(text)
                 self.state = WizardState(found["state"])
-                self.drafts = {str(name): str(value) for name, value in found["drafts"].items()}
+                drafts = {str(name): str(value) for name, value in found["drafts"].items()}
+                self.drafts = wizard_drafts(drafts)
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise DataDirError(f"{path} can't be read: {error}") from error
 
@@ -116,9 +118,8 @@ class WizardProgress:
 
     @property
     def pages(self) -> tuple[str, ...]:
-        """The pages of the chosen path. Version 0.3.0 saved a `path` without `more`, and had only
-        the long one."""
-        return PAGES if self.drafts.get("more", self.drafts.get("path")) else SHORT_PAGES
+        """The pages of the chosen path."""
+        return PAGES if self.drafts.get("more") else SHORT_PAGES
 
     def page(self) -> str:
         """Return the path of the page at which the user continues."""

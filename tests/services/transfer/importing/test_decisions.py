@@ -150,7 +150,8 @@ def test_a_record_is_bounded_and_survives_saving():
     saved = json.dumps(pack(record))
     assert len(saved) < 300_000
     assert json.dumps(pack(unpack(ImportRecord, json.loads(saved)))) == saved
-    for damaged in (None, {}, json.loads(saved) | {"format": 2}):
+    assert unpack(ImportRecord, json.loads(saved) | {"format": 3}).buckets == buckets
+    for damaged in (None, {}, json.loads(saved) | {"format": 4}):
         with pytest.raises(ValueError, match="format|fields"):
             unpack(ImportRecord, damaged)
 

@@ -80,7 +80,7 @@ async def test_a_check_changes_nothing_and_a_replacement_is_named(site):
     fill_card(site, {"other": b"2"})
     record = await site.run(check=True)
     assert causes(record) == {"missing": {"deleted": 1}, "differs": {"other": 1}}
-    assert record.format == 2 and await contents(site) == {"same": b"1", "other": b"1"}
+    assert await contents(site) == {"same": b"1", "other": b"1"}
     record = await site.run(recheck=True)
     assert causes(record) == {"replaced": {"other": 1}}
     assert await full_list(site, record) == ["other"]

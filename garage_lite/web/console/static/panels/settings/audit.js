@@ -49,6 +49,6 @@ export function Audit() {
     <${QueryResult} result=${result}>${(entries) => entries.length === 0 ? html`<p class="soft">${t("audit.none")}</p>`
       : html`<ul class="names audit">${entries.slice(0, shown).map((entry, index) => html`<li key=${index}>
         <div><p><${Outcome} entry=${entry} />${sentence(entry)}</p>
-          <span class="soft small-text">${dateTime(entry.at * 1000)} · <bdi>${entry.account ?? "admin"}</bdi> · ${entry.address}</span></div></li>`)}</ul>
+          <span class="soft small-text">${dateTime(entry.at * 1000)} · <bdi>${entry.account}</bdi> · ${entry.address}</span></div></li>`)}</ul>
         ${entries.length > shown && html`<div><button class="button small" onClick=${() => setShown(shown * 4)}>${t("logged.show_more")}</button></div>`}`}<//><//>`;
 }
