@@ -151,8 +151,7 @@ RECORDS = {
     "block walk": _row(BlockWalk),
     "login": _json(LoginSession),
 }
-"""By the names of their readers in released_readers.py. A record that the release does not have
-needs no reader there."""
+"""A record keeps its name, by which released_readers.py finds it in the previous release."""
 
 TEXT = coded("example", "text {n}", n=1)
 _VALID = {

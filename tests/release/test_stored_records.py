@@ -1,4 +1,4 @@
-"""A new field in any stored record harms neither version 0.3.0 nor a rollback to this version."""
+"""The previous release reads every stored record, and this one keeps the fields of the next."""
 
 import ast
 import dataclasses
@@ -14,20 +14,14 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.text.coded import code_of
 from garage_lite.services.alerts.state_files import StateFile
 from tests.release import released_readers
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.nodes import ROOT
 from tests.release.records import RECORDS, TEXT, example, records_in
-from tests.release.released_code import shared_tree
+from tests.release.released_code import extract_release, released_tree
 from tests.release.released_readers import plain
 
-RELEASE = "b6d50217"
-NOT_RELEASED = {
-    "restore's position",
-    "acknowledged low voltage",
-    "block walk",
-    "folder import's credentials",
-    "old data",
-}
-"""The names in RECORDS that this release does not have."""
+__all__ = ["released_tree"]
+
 OWN_FORMATS = {
     "appliance/card_copy.py": "a copy of other files, which is made anew and read leniently",
     "appliance/disk_job.py": "the note of a loss, which is a plain map",
@@ -43,6 +37,18 @@ OWN_FORMATS = {
     "web/console/state/wizard_state.py": "a plain map",
 }
 """The modules that write files and also make JSON or msgpack without core/records.py."""
+ERRORS = {
+    "bucket job": lambda report: report.failures[0][1],
+    "folder job": lambda record: record.message,
+    "import": lambda record: record.error,
+    "mirror": lambda record: record.last_run.error,
+    "friend's copy": lambda report: report.error,
+    "disk job": lambda job: job.failure,
+    "emptying": lambda record: record.error,
+    "backup destination": lambda schedule: schedule.verification.error,
+    "certificate": lambda record: record.error,
+}
+"""How to get at a message with a code, by the name of its record."""
 
 
 def differences(ours, theirs, path=""):
@@ -56,31 +62,29 @@ def differences(ours, theirs, path=""):
     return [line for one, other, at in pairs for line in differences(one, other, f"{path}.{at}")]
 
 
-def test_the_last_strict_release_reads_every_record_that_has_a_new_field(tmp_path_factory):
-    """The examples that leave fields at their defaults also show that no default has changed."""
-    command = [sys.executable, released_readers.__file__, shared_tree(RELEASE, tmp_path_factory)]
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    with subprocess.Popen(command, **pipes) as release:
-        known = json.loads(release.stdout.readline())
-
-        def is_released(kind, name, _):
-            return name in known.get(kind.__name__, ())
-
-        def has_records(kind, name, hint):
-            return is_released(kind, name, hint) and records_in(hint)
-
-        examples = {
-            name: [example(stored.kind, e) for e in (lambda *_: False, has_records, is_released)]
-            for name, stored in RECORDS.items()
-            if name not in NOT_RELEASED
-        }
-        asked = {n: [RECORDS[n].write(e).hex() for e in each] for n, each in examples.items()}
-        asked["mirror"].append(
-            RECORDS["mirror"].write(example(RECORDS["mirror"].kind, is_released, 1)).hex()
-        )
-        read = json.loads(release.communicate(json.dumps(asked) + "\n")[0])
-    assert "unexpected keyword argument 'added'" in read["mirror"].pop(), "it is strict"
-    assert differences(plain(examples), read) == []
+def test_the_previous_release_reads_every_record_and_writes_it_back(released_tree, tmp_path):
+    """That happens after a failed trial. Each record has a field that the release does not know.
+    The examples that leave fields at their defaults also show that no default has changed."""
+    choices = (lambda *_: False, lambda _, name, hint: records_in(hint), lambda *_: True)
+    examples = {
+        name: [example(stored.kind, is_set, added=1) for is_set in choices]
+        for name, stored in RECORDS.items()
+    }
+    asked = {name: [RECORDS[name].write(e).hex() for e in each] for name, each in examples.items()}
+    tests = extract_release(PREVIOUS_RELEASE, tmp_path, ["tests/release/records.py"])
+    command = [sys.executable, released_readers.__file__, released_tree, tests / "tests/release"]
+    answers = json.loads(subprocess.check_output(command, input=json.dumps(asked), text=True))
+    found = []
+    for name, each in answers.items():
+        for ours, theirs in zip(plain(examples[name]), each, strict=True):
+            found += differences(ours, theirs["read"], name)
+            if "written" in theirs:
+                back = RECORDS[name].read(bytes.fromhex(theirs["written"]))
+                found += differences(ours, plain(back), f"{name}, written back")
+    assert not found, "\n".join(found)
+    for name, error in ERRORS.items():
+        back = RECORDS[name].read(bytes.fromhex(answers[name][-1]["written"]))
+        assert code_of(error(back)) == TEXT.code, name
 
 
 def has_records_or_errors(_, name, hint):
@@ -112,23 +116,10 @@ def test_the_fields_of_a_later_release_are_kept(name):
         assert write(replaced(read(content))) == content
 
 
-@pytest.mark.parametrize(
-    ("name", "error"),
-    [
-        ("bucket job", lambda report: report.failures[0][1]),
-        ("folder job", lambda record: record.message),
-        ("import", lambda record: record.error),
-        ("mirror", lambda record: record.last_run.error),
-        ("friend's copy", lambda report: report.error),
-        ("disk job", lambda job: job.failure),
-        ("emptying", lambda record: record.error),
-        ("backup destination", lambda schedule: schedule.verification.error),
-        ("certificate", lambda record: record.error),
-    ],
-)
-def test_a_stored_error_keeps_its_code(name, error):
+@pytest.mark.parametrize("name", ERRORS)
+def test_a_stored_error_keeps_its_code(name):
     kind, write, read = RECORDS[name]
-    found = error(read(write(example(kind, has_records_or_errors))))
+    found = ERRORS[name](read(write(example(kind, has_records_or_errors))))
     assert (found, code_of(found), found.values) == (TEXT, TEXT.code, TEXT.values)
 
 

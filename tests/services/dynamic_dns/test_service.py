@@ -124,7 +124,7 @@ async def test_on_a_full_disk_updates_go_on_and_settings_stay(home, monkeypatch)
 
 
 @pytest.mark.parametrize(
-    "damage", [("{", "\0"), ('"failures": 0', '"failures": "0"'), ("ipv6", "x")]
+    "damage", [("{", "\0"), ('"failures": 0', '"failures": "0"'), ("record", "x")]
 )
 async def test_a_damaged_file_is_reported_and_can_be_replaced(home, damage):
     await home.set(home.provider.dyndns2())

@@ -107,7 +107,9 @@ async def test_an_entry_of_an_earlier_release_gets_names(lone: Lone, tmp_path: P
     log = AuditLog(LocalFiles(), str(tmp_path), TurnedClock())
     console = SimpleNamespace(audit=log, node=SimpleNamespace(admin=lone.context))
     response = await show(SimpleNamespace(console=console))
-    assert json.loads(response.body) == [{**old, "status": 200, "details": {"bucket": "photos"}}]
+    assert json.loads(response.body) == [
+        {**old, "status": 200, "account": "admin", "details": {"bucket": "photos"}}
+    ]
 
 
 async def test_only_names_are_taken_from_a_request(lone: Lone) -> None:

@@ -122,7 +122,7 @@ async def test_a_clock_that_was_ahead_neither_ends_nor_prolongs_a_login(box):
     assert account.session(during) is None
 
 
-async def test_the_files_have_no_token_and_suit_an_earlier_release(box):
+async def test_the_files_have_no_token_and_only_the_expected_fields(box):
     account = box.account()
     cookies = [await account.log_in("", "", each, is_remembered=True) for each in ("", "1:ann")]
     own, named = stored(box, ACCOUNT_NAME), stored(box, SESSIONS_NAME)
