@@ -21,6 +21,7 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import Conflict, DataDirError
 from garage_lite.core.findings import Severity
+from garage_lite.core.records import stored
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -36,12 +37,15 @@ _DETAILS_MAX: Final = 100
 _STOP_SECONDS: Final = 1.0
 
 
+@stored("target")
 @dataclass(frozen=True, slots=True)
 class OfflineRequest:
     kind: str
     """ "repair", or "move" in a file that was stored before moves became disk jobs."""
     state: str
     """ "requested", or "running" once the job has begun."""
+    target: str = ""
+    """Unused. 0.6.0 takes a request without it for damaged, and would skip the repair."""
 
 
 class JobRunner:
