@@ -1,7 +1,7 @@
 """Describes missing blocks that a former storage node may have, while that node is down. No I/O.
 
-They are reported as `blocks_missing`, which older releases can show too, but with their own texts
-and remedies. Nothing is lost yet, so accepting a loss is not among those.
+They are reported as `blocks_missing`, but with their own texts and remedies. Nothing is lost yet,
+so accepting a loss is not among those.
 """
 
 from __future__ import annotations

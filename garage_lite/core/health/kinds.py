@@ -133,7 +133,7 @@ class HealthCondition:
     @property
     def fails_writes(self) -> bool:
         """Whether writes to the node can fail."""
-        # An older release does not say so, and keeps the last 1 % of a disk free.
+        # A logged condition does not say so. A node keeps the last 1 % of a disk free.
         is_full = self.kind.lacks_space and self.detail.get("percent", 0) <= 1
         return bool(self.detail.get(REFUSES_WRITES, is_full or self.kind.fails_writes))
 

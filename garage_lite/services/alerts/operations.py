@@ -2,8 +2,8 @@
 
 The cluster setting `alerts` is {language, awaySeconds, webhook: {url, plain}, mail: {host, port,
 security, user, password, sender, to}, heartbeat: {url, node}, tested: {CHANNEL: time}}. Every node
-stores it, because any node may be the only one left to send an alert. Older releases keep the keys
-that they do not know. The password and the URLs are never returned.
+stores it, because any node may be the only one left to send an alert. A node keeps the keys that it
+does not know. The password and the URLs are never returned.
 """
 
 from __future__ import annotations

@@ -6,8 +6,7 @@ An import records a digest of each value that it stores:
 
 A later import from that source may replace a value that still has its digest. Any other value is
 the owner's. The record is written after the settings, so a crash in between can only make an
-imported value look like the owner's. While older nodes could not read the record, it is not
-written, with the same result.
+imported value look like the owner's.
 """
 
 from __future__ import annotations
