@@ -14,6 +14,7 @@ The model test has a mutant for each of these rules:
   the proposal's preconditions hold. An acceptor that has not yet accepted the proposal evaluates
   them again.
 - An accept carries the rows that the decision was based on, if part of its quorum lacked them.
+- A decision that proposes nothing still sends that accept if a later quorum could miss those rows.
 - A proposer that is rejected after making its own proposal first voids that proposal, by having the
   empty proposal accepted.
 - Rows may be pruned, so a write that was settled on behalf of another writer is recorded in a note
@@ -68,7 +69,7 @@ class Proposal(NamedTuple):
     rows: Rows = ()
     """The proposal's own row, followed by its companion rows."""
     settles: tuple[bytes, ...] = ()
-    """Names of writes that bypassed Paxos and become final once this proposal is chosen."""
+    """Names that get a note once this proposal is chosen, whoever completes it."""
     conditions: tuple[Condition, ...] = ()
     """Preconditions that an acceptor evaluates when it first accepts this, from any proposer."""
 
@@ -242,6 +243,8 @@ class RegisterRules(NamedTuple):
     is_tracked: Callable[[bytes], bool] = lambda name: False
     """Whether the note of this name makes acceptors report a row. Such a note must reach every
     replica that learns a later ballot."""
+    must_carry: Callable[[QuorumState], bool] = lambda known: False
+    """Whether a later quorum could miss the carried rows, because they bypassed Paxos."""
 
 
 def combine_promises(promises: Sequence[Promise], merge: Merge) -> QuorumState:
@@ -398,8 +401,6 @@ class PaxosResult(Generic[T]):
     result: T
     proposal: Proposal = NOTHING
     """Must be chosen before `result` may be returned."""
-    confirms: Rows = ()
-    """Additional rows to learn once the proposal is chosen: those that its `settles` made final."""
     chosen: bool = False
     """Whether another proposer has completed the earlier proposal, so that nothing needs
     voiding."""
@@ -444,7 +445,8 @@ def decide_steps(
                         "It is unknown whether this took effect. Check the result before you retry."
                     )
                 verdict = change(known, ballot)
-                if verdict.chosen or (verdict.proposal == NOTHING and proposed is None):
+                is_read_only = verdict.proposal == NOTHING and proposed is None
+                if verdict.chosen or (is_read_only and not rules.must_carry(known)):
                     return verdict.result
                 proposed = proposed or ballot
                 if is_withdrawn := is_outdated and bool(verdict.proposal.rows):
@@ -532,5 +534,4 @@ def proposal_accept(
 
 
 def chosen(verdict: PaxosResult[Any], ballot: Ballot) -> Chosen:
-    rows = verdict.proposal.rows + verdict.confirms
-    return Chosen(ballot, rows, verdict.proposal.settles)
+    return Chosen(ballot, verdict.proposal.rows, verdict.proposal.settles)

@@ -7,19 +7,17 @@ caller's responsibility, the mutant sets a flag of the model instead.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 from unittest.mock import patch
 
 from garage_lite.core import paxos
-from garage_lite.core.errors import CallerError
 from garage_lite.core.model.rowkeys import VersionTimestamp
 from garage_lite.core.paxos import (
     NOTHING,
     Acceptor,
     Ballot,
-    PaxosResult,
     Proposal,
     Slot,
 )
@@ -27,25 +25,6 @@ from garage_lite.core.table import cas
 from tests.core.paxos_world import Rules, World
 
 Patch = tuple[Any, str, Any]
-
-
-def _changing_verdicts(maker: str, change: Callable[[PaxosResult[Any]], PaxosResult[Any]]) -> Patch:
-    """Return a patch that applies `change` to the results of `maker`'s change functions."""
-    make = getattr(cas, maker)
-
-    def changed(*args: Any) -> Any:
-        judge = make(*args)
-        return lambda known, number: change(judge(known, number))
-
-    return cas, maker, changed
-
-
-def _refusing_at_once(verdict: PaxosResult[Any]) -> PaxosResult[Any]:
-    return replace(verdict, proposal=NOTHING) if _is_refusal(verdict) else verdict
-
-
-def _is_refusal(verdict: PaxosResult[Any]) -> bool:
-    return isinstance(verdict.result, CallerError)
 
 
 def _by_the_clock(versions: Any, id_: Any) -> VersionTimestamp:
@@ -76,15 +55,12 @@ def _nothing_undecided(slots: Any, rows: Any, merge: Any) -> tuple[Proposal | No
 
 
 MUTANTS: Final[Mapping[str, Patch | Rules]] = {
-    "no write is ever late": (cas, "is_late", lambda stamp, others: False),
-    "equal clocks are not late": (
-        cas,
-        "is_late",
-        lambda stamp, others: any(other > stamp for other in others),
-    ),
     "a conditional write is stamped by the clock": (cas, "successor_of", _by_the_clock),
-    "a decision settles nothing": (cas, "_finalized_by_decision", lambda *_: ((), ())),
-    "a refusal settles nothing": _changing_verdicts("conditional_write", _refusing_at_once),
+    "a refusal carries no rows": (
+        cas,
+        "VERSION_RULES",
+        cas.VERSION_RULES._replace(must_carry=lambda known: False),
+    ),
     "nothing is noted": (Acceptor, "_with_notes", lambda self, notes: self),
     "an accept carries no rows": (
         cas,

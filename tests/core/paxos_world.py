@@ -40,7 +40,6 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.table import cas
 from garage_lite.core.table.specs import merge_rows
-from tests.core.blind_writes import resolve_late_write
 from tests.core.paxos_checker import Operation, linearizable
 
 NODES: Final = 3
@@ -50,7 +49,7 @@ REST: Final = 200_000
 PREFIX: Final = object_prefix(BucketId(b"b" * 32), b"key")
 
 MIXES: Final = (
-    ("put", "delete", "asked", "absent", "absent", "match", "match", "read"),
+    ("put", "put", "delete", "absent", "absent", "match", "match", "read"),
     ("put", "put", "match", "match"),
     ("put", "absent", "absent", "absent"),
     ("put", "put", "delete", "absent"),
@@ -69,28 +68,17 @@ class ModelReplica:
     def __init__(self) -> None:
         self.rows: dict[bytes, bytes] = {}
         self.acceptor = Acceptor()
-        self.late: set[bytes] = set()
 
     def merge(self, rows: Sequence[Row]) -> None:
-        stamps = [timestamp_of(key) for key in {*self.rows, *(key for key, _ in rows)}]
-        stamps += [timestamp_of(key) for key, _ in self.acceptor.proposal.rows]
         for key, value in rows:
-            stamp = timestamp_of(key)
-            if key not in self.rows and cas.is_late(stamp, [s for s in stamps if s != stamp]):
-                self.late.add(key)
             self.rows[key] = merge_rows(key, self.rows.get(key), value)
-            version = ObjectVersion.decode(stamp, value)
+            version = ObjectVersion.decode(timestamp_of(key), value)
             if version.ballot is not None:
                 self.acceptor = self.acceptor.observe_chosen(
                     cas.name_of(key), Ballot(*version.ballot)
                 )
         for version in prunable_versions(cas.versions_in(self.rows)):
             del self.rows[object_row(PREFIX, version.timestamp)]
-
-    def blind(self, row: Row) -> bool:
-        """Apply a blind write, and return whether it arrived on time."""
-        self.merge([row])
-        return row[0] not in self.late
 
     def promise(self) -> Promise:
         own = self.acceptor
@@ -309,9 +297,9 @@ class World:
         self._writers[new] = operation.id
         return new
 
-    def _version(self, operation: Operation, clock: int = 0) -> ObjectVersion:
+    def _version(self, operation: Operation) -> ObjectVersion:
         kind = VersionKind.DELETE_MARKER if operation.kind == "delete" else VersionKind.INLINE
-        stamp = VersionTimestamp(clock, 0, self._new_id(operation))
+        stamp = VersionTimestamp(0, 0, self._new_id(operation))
         return ObjectVersion(stamp, kind, 0, null=self.null, supersedes=self.floor)
 
     def begin(self, kind: str, expects: int | None = None) -> Operation:
@@ -322,41 +310,8 @@ class World:
     def _end(self, operation: Operation, ok: bool) -> None:
         operation.end, operation.ok = self.now, ok
 
-    def blind(self, node: int, kind: str) -> None:
-        """Start a write by a coordinator of 0.1.0 (data format 1), which reads nothing first."""
-        operation = self.begin(kind)
-        version = self._version(operation, self.clock(node))
-        row = version_row(version)
-
-        def stands(_: ObjectVersion) -> None:
-            self._end(operation, True)
-            settled = version_row(version._replace(order_final=True))
-            self.tell(lambda replica: replica.merge([settled]))
-
-        def finish() -> None:
-            ids = (self._new_id(operation), version.id)
-            judge = resolve_late_write(PREFIX, version, ids[operation.id % 2])
-            self.judged(node, judge, finished)
-
-        def finished(end: ObjectVersion) -> None:
-            stands(end) if end.timestamp == version.timestamp else self._end(operation, True)
-
-        def enough(answers: list[bool]) -> bool:
-            if answers.count(True) == QUORUM:
-                stands(version)
-            elif answers.count(False) > NODES - QUORUM:
-                finish()
-            else:
-                return False
-            return True
-
-        self.ask(lambda replica: replica.blind(row), enough, lambda _: finish())
-
-    def asked(self, node: int, kind: str) -> None:
-        """Start a write that first reads the newest timestamp, as every plain write does today.
-
-        Such a write succeeds once a quorum has it, whether it arrived on time or late.
-        """
+    def plain(self, node: int, kind: str) -> None:
+        """Start a write that reads the newest timestamp, and succeeds once a quorum has it."""
         operation = self.begin(kind)
 
         def put(clock: int) -> None:
@@ -366,13 +321,13 @@ class World:
             version = version._replace(timestamp=stamp)
             row = version_row(version)
 
-            def stands(answers: list[bool]) -> bool:
+            def stands(answers: list[None]) -> bool:
                 if len(answers) < QUORUM:
                     return False
                 self._end(operation, True)
                 return True
 
-            self.ask(lambda replica: replica.blind(row), stands)
+            self.ask(lambda replica: replica.merge([row]), stands)
 
         def asked(clocks: list[int]) -> bool:
             if len(clocks) == QUORUM:
@@ -433,9 +388,7 @@ class World:
         node = self.random.randrange(NODES)
         what = self.random.choice(self.mix)
         if what in ("put", "delete"):
-            self.blind(node, what)
-        elif what == "asked":
-            self.asked(node, "put")
+            self.plain(node, what)
         elif what == "absent":
             self.conditional(node, None)
         elif what == "match":

@@ -19,12 +19,10 @@ SEEDS = int(os.environ.get("BALLOT_SEEDS", "1500"))
 ONE = os.environ.get("BALLOT_SEED")
 SHARDS = 4
 CAUGHT_BY = {
-    "a refusal settles nothing": 1408,
-    "nothing is noted": 703,
-    "a proposer finishes the lowest ballot": 2348,
-    "an acceptor forgets the ballot of what was chosen": 23248,
-    "equal clocks are not late": 13421,
-    "a refused proposal stays": 14205,
+    "a refusal carries no rows": 1634,
+    "nothing is noted": 2344,
+    "a proposer finishes the lowest ballot": 2379,
+    "an acceptor forgets the ballot of what was chosen": 9282,
 }
 """For each mutant that few seeds detect, a seed that detects it."""
 

@@ -376,7 +376,6 @@ S3: Final = (
             "copies onto self",
             "registers",
             "beside plain",
-            "a late write is met",
             "a slow clock writes last",
             "an unlock is slow",
         ),

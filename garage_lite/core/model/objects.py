@@ -217,6 +217,8 @@ class ObjectVersion(NamedTuple):
     null: bool = True
     removed: bool = False
     order_final: bool = False
+    """Paxos has chosen the version, so it can't be aborted. A stored row may also have the flag
+    because a conditional write was decided on it."""
     supersedes: Supersedes = Supersedes.NONE
     meta: ObjectMeta = ObjectMeta()
     replaces: VersionTimestamp | None = None

@@ -7,12 +7,10 @@ value from a quorum and gets a higher one (`plain_timestamp`). A conditional wri
 newest version that a quorum knows. Its timestamp is the successor of the newest known one, not a
 clock reading, so no write that it did not see can be ordered between the two.
 
-Blind writes of 0.1.0 (data format 1). During a rolling upgrade, an older coordinator stamps a small
-write from its clock without reading. If a quorum does not receive it on time (`is_late`), that
-coordinator runs a Paxos round, and stamps the write again unless its order is final. A decision
-must not lose the version that it was based on in this way. If that version does not have
-`order_final`, the chosen proposal therefore sets the flag and leaves a note for the writer. A
-rejected conditional write proposes an empty value for this purpose.
+Rejections. A plain write that is still in flight, or has failed, may be on a minority of the
+replicas. A later read could miss it, and so contradict a rejection that was based on it. If part of
+the quorum lacks such a write, an empty proposal therefore carries it there before the rejection is
+returned (`rests_on_minority`). Any other rejection takes one round trip.
 
 Updates of a version (Object Lock). The row may lie far below the current version, where a promise
 does not report it and an accept does not carry it. A later proposal could then replace the update
@@ -80,14 +78,6 @@ it. The result must win the merge with the stored row. Raises a CallerError to r
 def name_of(row_key: bytes) -> bytes:
     """Return the suffix that identifies an object row among the rows of its key."""
     return encoded_timestamp_of(row_key)
-
-
-def is_late(stamp: VersionTimestamp, others: Iterable[VersionTimestamp]) -> bool:
-    """Return whether a blind write arrived after a write with an equal or higher clock value.
-
-    Equal values count because a successor has the clock value of the version it was decided on.
-    """
-    return any(other.clock >= stamp.clock for other in others)
 
 
 def successor_of(versions: Iterable[VersionTimestamp], id_: VersionId) -> VersionTimestamp:
@@ -160,15 +150,13 @@ def conditional_write(
         alive = live_versions(versions)
         stamp = successor_of((each.timestamp for each in versions), version.id)
         placed = version._replace(timestamp=stamp, order_final=True, ballot=ballot)
-        settles, confirms = _finalized_by_decision(prefix, known, alive[:1])
         try:
             check(alive, placed)
         except CallerError as refusal:
-            return PaxosResult(refusal, Proposal(b"", (), settles), confirms)
+            return PaxosResult(refusal)
         row = object_row(prefix, stamp)
         rows = ((row, placed.encode()), *companion_rows(placed))
-        proposal = Proposal(name_of(row), rows, settles, preconditions)
-        return PaxosResult(placed, proposal, confirms)
+        return PaxosResult(placed, Proposal(name_of(row), rows, conditions=preconditions))
 
     return change
 
@@ -188,16 +176,15 @@ def remove_version(
         if name in known.notes:
             return PaxosResult(None, chosen=True)
         alive = live_versions(versions_in(known.rows))
-        settles, confirms = _finalized_by_decision(prefix, known, alive[:1])
         try:
             version = choose(alive)
         except CallerError as refusal:
-            return PaxosResult(refusal, Proposal(b"", (), settles), confirms)
+            return PaxosResult(refusal)
         if version is None:
-            return PaxosResult(None, Proposal(b"", (), settles), confirms)
+            return PaxosResult(None)
         row = object_row(prefix, version.timestamp)
         gone = version.as_removed().encode()
-        return PaxosResult(None, Proposal(name, ((row, gone),), settles), confirms)
+        return PaxosResult(None, Proposal(name, ((row, gone),)))
 
     return change
 
@@ -262,7 +249,8 @@ def undecided_rows(register: bytes, proposal: Proposal) -> list[bytes]:
             # it.
             return [undecided_row(register + bytes(TIMESTAMP_BYTES))]
         return [undecided_row(key)]
-    # The proposal only finalizes other writes. Sort its marker below all versions.
+    # 0.6.0 makes proposals that only leave a note, and acceptors may still have one stored. It
+    # changes no row, so its marker sorts below all versions.
     return [undecided_row(register + b"\xff" * TIMESTAMP_BYTES)] if proposal.settles else []
 
 
@@ -304,20 +292,6 @@ def _chosen_timestamp(
     return next((stamp for stamp in stamps if stamp.id == id_), None)
 
 
-def _finalized_by_decision(
-    prefix: bytes, known: QuorumState, newest: Sequence[ObjectVersion]
-) -> tuple[tuple[bytes, ...], Rows]:
-    """Return the names and updated rows that a decision on the newest version finalizes."""
-    for version in newest:
-        row = object_row(prefix, version.timestamp)
-        if not version.order_final and name_of(row) not in known.notes:
-            final = {row: version._replace(order_final=True).encode()}
-            # A replica that missed the version learns it from these rows, and needs its data too.
-            final.update({key: known.rows[key] for key in inline_rows(final) if key in known.rows})
-            return (name_of(row),), tuple(final.items())
-    return (), ()
-
-
 def current_row(
     register: bytes, responses: Sequence[Mapping[bytes, bytes]], rules: RegisterRules
 ) -> bytes:
@@ -354,7 +328,17 @@ def rows_to_carry(known: QuorumState) -> Rows:
     return tuple(sorted(rows.items()))
 
 
-VERSION_RULES: Final = RegisterRules(merge_rows, rows_to_carry, is_update)
+def rests_on_minority(known: QuorumState) -> bool:
+    """Return whether a decision was based on a plain write that part of the quorum lacks.
+
+    A version with a ballot was chosen, so every quorum knows of it. Its removal may be a plain
+    write.
+    """
+    carried = versions_in(dict(rows_to_carry(known)))
+    return any(version.ballot is None or version.removed for version in carried)
+
+
+VERSION_RULES: Final = RegisterRules(merge_rows, rows_to_carry, is_update, rests_on_minority)
 """Rules for registers that hold the versions of one object key."""
 
 

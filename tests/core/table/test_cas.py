@@ -10,7 +10,7 @@ import pytest
 from garage_lite.core.errors import PreconditionFailed
 from garage_lite.core.ids import BucketId, VersionId
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind
-from garage_lite.core.model.rowkeys import VersionTimestamp, inline_row, object_prefix, object_row
+from garage_lite.core.model.rowkeys import VersionTimestamp, object_prefix, object_row
 from garage_lite.core.paxos import (
     NEVER,
     NOTHING,
@@ -26,11 +26,11 @@ from garage_lite.core.table.cas import (
     VERSION_RULES,
     conditional_write,
     current_row,
-    is_late,
     must_settle,
     name_of,
     plain_timestamp,
     remove_version,
+    rests_on_minority,
     rewritten_timestamp,
     successor_of,
     undecided_rows,
@@ -72,12 +72,6 @@ def anything(alive: Sequence[ObjectVersion], placed: ObjectVersion) -> None:
     pass
 
 
-def test_a_blind_write_is_late_after_anything_stamped_no_lower() -> None:
-    assert not is_late(stamp(5, b"a"), [stamp(4, b"z", 7)])
-    assert is_late(stamp(5, b"z"), [stamp(5, b"a")])
-    assert is_late(stamp(5, b"z"), [stamp(4, b"a"), stamp(6, b"a")])
-
-
 def test_a_successor_comes_right_after_the_newest() -> None:
     assert successor_of([], NEW) == VersionTimestamp(0, 1, NEW)
     assert successor_of([stamp(5, b"a", 2), stamp(5, b"z", 1)], NEW) == VersionTimestamp(5, 4, NEW)
@@ -102,7 +96,7 @@ def test_a_rewritten_write_precedes_all_that_followed_the_original() -> None:
     assert sent < rewritten_timestamp(sent) < successor_of([sent], VersionId(bytes(16)))
 
 
-def test_a_conditional_write_settles_what_it_was_decided_on() -> None:
+def test_a_conditional_write_proposes_only_its_own_row() -> None:
     below = version(stamp(5, b"a"))
     verdict = conditional_write(PREFIX, version(stamp(0, b"n")), anything)(known(below), BALLOT)
     placed = verdict.result
@@ -115,30 +109,36 @@ def test_a_conditional_write_settles_what_it_was_decided_on() -> None:
     row = object_row(PREFIX, placed.timestamp)
     exists = bucket_exists(BucketId(b"b" * 32))
     asked = (int(exists.kind), exists.key, exists.value)
-    assert verdict.proposal == Proposal(
-        name_of(row), ((row, placed.encode()),), (name(below.timestamp),), (asked,)
-    )
-    settled = below._replace(order_final=True)
-    assert verdict.confirms == ((object_row(PREFIX, below.timestamp), settled.encode()),)
+    assert verdict.proposal == Proposal(name_of(row), ((row, placed.encode()),), (), (asked,))
 
 
-def test_a_finalized_version_is_sent_with_its_inline_data() -> None:
-    below = version(stamp(5, b"a"))
-    inline = (inline_row(BucketId(b"b" * 32), below.id), b"content")
-    rows = dict([(object_row(PREFIX, below.timestamp), below.encode()), inline])
-    state = combine_promises([Promise(rows, NEVER, NOTHING, {}, 0)], merge_rows)
-    verdict = conditional_write(PREFIX, version(stamp(0, b"n")), anything)(state, BALLOT)
-    assert inline in verdict.confirms
-
-
-def test_a_refusal_settles_what_it_was_decided_on_unless_that_is_settled() -> None:
+def test_a_refusal_proposes_nothing() -> None:
     judge = conditional_write(PREFIX, version(stamp(0, b"n")), free)
-    below = version(stamp(5, b"a"))
-    verdict = judge(known(below), BALLOT)
+    verdict = judge(known(version(stamp(5, b"a"))), BALLOT)
     assert isinstance(verdict.result, PreconditionFailed)
-    assert verdict.proposal == Proposal(b"", (), (name(below.timestamp),))
-    for firm in (known(below._replace(order_final=True)), known(below, notes=[below.timestamp])):
-        assert judge(firm, BALLOT).proposal == NOTHING
+    assert verdict.proposal == NOTHING
+
+
+OLDER = version(stamp(3, b"o"))
+PLAIN = version(stamp(5, b"a"))
+CHOSEN = version(stamp(5, b"c", 2), settled=True)._replace(ballot=BALLOT)
+
+
+@pytest.mark.parametrize(
+    ("one", "other", "expected"),
+    [
+        pytest.param([PLAIN], [PLAIN], False, id="both have a plain write"),
+        pytest.param([PLAIN], [OLDER], True, id="one lacks a plain write"),
+        pytest.param([PLAIN, OLDER], [PLAIN], False, id="one lacks an older write"),
+        pytest.param([CHOSEN], [PLAIN], False, id="one has not learned a chosen write"),
+        pytest.param([CHOSEN.as_removed()], [CHOSEN], True, id="one lacks a removal"),
+    ],
+)
+def test_only_a_plain_write_that_a_replica_lacks_may_be_on_a_minority(
+    one: list[ObjectVersion], other: list[ObjectVersion], expected: bool
+) -> None:
+    promises = [Promise(known(*each).rows, NEVER, NOTHING, {}, 0) for each in (one, other)]
+    assert rests_on_minority(combine_promises(promises, merge_rows)) is expected
 
 
 def test_a_conditional_write_that_was_chosen_is_not_proposed_again() -> None:
@@ -177,11 +177,10 @@ def test_a_removal_is_met_by_readers_as_above_all_that_they_know() -> None:
     assert again == PaxosResult(None, chosen=True)
 
 
-def test_a_refused_removal_settles_what_it_was_refused_on() -> None:
+def test_a_refused_removal_proposes_nothing() -> None:
     def refuse(alive: Sequence[ObjectVersion]) -> None:
         raise PreconditionFailed
 
-    blind = version(stamp(5, b"a"))
-    verdict = remove_version(PREFIX, bytes(26), refuse)(known(blind), BALLOT)
+    verdict = remove_version(PREFIX, bytes(26), refuse)(known(PLAIN), BALLOT)
     assert isinstance(verdict.result, PreconditionFailed)
-    assert verdict.proposal == Proposal(b"", (), (name(blind.timestamp),))
+    assert verdict.proposal == NOTHING

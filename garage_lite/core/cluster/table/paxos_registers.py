@@ -123,8 +123,8 @@ class PaxosRegisters:
     ) -> T:
         """Apply the change function to the register, and return its result once that is chosen.
 
-        This takes two round trips, or one for a rejection based on a final value. `prepared` saves
-        one round trip. Each acceptor evaluates `checks` before it accepts.
+        This takes two round trips, or one for a rejection on which the quorum agrees. `prepared`
+        saves one round trip. Each acceptor evaluates `checks` before it accepts.
 
         Raises the error of a failed precondition, in which case nothing was proposed. Raises
         NotImplementedHere outside the consistent mode, QuorumNotReached, or Unavailable, after

@@ -143,9 +143,7 @@ class RemoveVersion:
             known: QuorumState, ballot: Ballot
         ) -> PaxosResult[ObjectVersion | None | CallerError]:
             decided = remove(known, ballot)
-            return PaxosResult(
-                decided.result or chosen, decided.proposal, decided.confirms, decided.chosen
-            )
+            return PaxosResult(decided.result or chosen, decided.proposal, decided.chosen)
 
         return change
 
