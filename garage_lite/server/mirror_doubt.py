@@ -31,7 +31,7 @@ _LOSS: Final = (
     " `garage-lite loss accept --yes`."
 )
 _DAMAGE: Final = (METADATA_DAMAGED, BLOCKS_MISSING)
-"""The conditions with which a release without a record of losses reports one."""
+"""A node also reports these while it checks or repairs, before it has recorded a loss."""
 
 
 def _is_loss(condition: HealthCondition) -> bool:

@@ -69,15 +69,14 @@ async def accept(context: Context, api: Api) -> int:
 async def _ask(
     context: Context, api: Api, call: NodeCall[LocalListLossesResponse]
 ) -> tuple[MultiResponse[LocalListLossesResponse], bool]:
-    """Return the responses, and whether every node that keeps a record has answered."""
+    """Return the responses, and whether every node has answered."""
     node = context.values["node"]
     responses = await api.on_nodes(call, node is None, node=node)
     if not responses["success"]:
         raise CommandFailed(next(iter(responses["error"].values()), "No node answered."))
-    failed = {id: why for id, why in responses["error"].items() if "NoSuchEndpoint" not in why}
-    for id, why in failed.items():
+    for id, why in responses["error"].items():
         print(f"Node {id[:16]} did not answer: {printable(why)}", file=sys.stderr)
-    return responses, not failed
+    return responses, not responses["error"]
 
 
 def _print_loss(node: str, name: str, loss: NodeLoss) -> None:

@@ -10,8 +10,6 @@ counts only the time for which a node has run since then (core/model/object_lock
 
     time/steady: nil -> the steady time in milliseconds
                  start -> the start plus the running time since then
-
-A node below feature level 3 ignores the start, and replies with its steady time.
 """
 
 from __future__ import annotations

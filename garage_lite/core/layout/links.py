@@ -14,13 +14,11 @@ from garage_lite.core.ids import NodeId
 
 Pair = frozenset[NodeId]
 Reports = Mapping[NodeId, Mapping[Pair, int]]
-"""For each running node whose release reports them, the relayed pairs that it belongs to or relays
-for. Each has the age of its link in milliseconds, or 0 if the link is down."""
+"""For this node and each connected one, the relayed pairs that it belongs to or relays for. Each
+has the age of its link in milliseconds, or 0 if the link is down."""
 
 SETTLE_MS: Final = 30_000
 """After this long on a relayed link, both ends have tried each other's addresses."""
-SETTLE_UNREPORTED_MS: Final = 150_000
-"""The same if one end runs an older release, which dials again only after two minutes."""
 
 
 class Links(NamedTuple):
@@ -43,22 +41,16 @@ class Links(NamedTuple):
         two others. Links that are still being set up are left out."""
         found, ages = set[NodeId](), self._ages()
         for pair, relays in self.relays().items():
-            settle_ms = SETTLE_MS if pair <= self.reports.keys() else SETTLE_UNREPORTED_MS
             places = self._places_of(relays)
             is_one_other_place = len(places) == 1 and places.isdisjoint(self._places_of(pair))
-            if ages[pair] >= settle_ms and (len(relays) == 1 or is_one_other_place):
+            if ages[pair] >= SETTLE_MS and (len(relays) == 1 or is_one_other_place):
                 found |= relays
         return found
 
-    def cut_off(self, me: NodeId, up: Set[NodeId]) -> set[NodeId]:
+    def cut_off(self, up: Set[NodeId]) -> set[NodeId]:
         """Return the nodes that are not `up`, but may well be running: no node of `up` had a direct
-        link to them. An older release in the place of `me` is taken to have the same links."""
-        pairs, here = self._ages(), self.places.get(me)
-        seeing = [
-            node
-            for node in up & self.places.keys()
-            if node in self.reports or self.places[node] != here
-        ]
+        link to them."""
+        pairs, seeing = self._ages(), up & self.places.keys()
         return {
             node
             for node in self.places.keys() - up

@@ -6,5 +6,5 @@ ranges              finds differing rows by subdividing key ranges
 batches             packs transferred rows into bounded WAL records
 change_feed         recently changed rows, for peers that poll
 recovery            when a node that has lost rows may serve reads again
-missed_collections  whether to believe that an older release collected tombstones without this node
+missed_collections  whether to believe stored records that this node missed a tombstone collection
 """

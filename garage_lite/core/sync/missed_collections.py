@@ -1,8 +1,9 @@
 """Judges the peers' reports that this node has missed a tombstone collection. Pure.
 
-Releases up to 0.3.0 collected tombstones without a replica that had been silent for ten days, and
-recorded that. Such a replica may have deleted rows. But a node that was itself cut off recorded the
-same about all its peers, so a report counts only if most replicas of a shard agree.
+The reports come from stored records. Releases up to 0.3.0 wrote one when they collected tombstones
+without a replica that had been silent for ten days. Such a replica may have deleted rows. But a
+node that was itself cut off has the same record about all its peers, so a report counts only if
+most replicas of a shard agree.
 
 A replica that is down can't be asked. It agrees if the reporting peer was in contact with it long
 after this node, because those two were then the majority.

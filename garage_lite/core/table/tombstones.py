@@ -58,11 +58,6 @@ def marked_aborted(key: bytes, value: bytes) -> bytes | None:
     return version._replace(removed=True, aborted=True).encode() if version.supersedes else None
 
 
-def is_harmless(key: bytes, value: bytes) -> bool:
-    """Return whether a replica that alone keeps this tombstone can remove nothing with it."""
-    return marked_aborted(key, value) in (None, value)
-
-
 def may_drop(key: bytes, value: bytes, state: bytes) -> bool:
     """Return whether a tombstone needs no marking first. `state` is its queue entry's value."""
     return marked_aborted(key, value) in (None, value if state == _MARKED else None)

@@ -281,10 +281,10 @@ def newest_row(view: View, prefix: bytes) -> bytes | None:
 
 
 def newest_clocks(responses: Iterable[ReadResponse]) -> dict[bytes, int]:
-    """Return the highest clock value of each object prefix, over stored and undecided rows."""
+    """Return the highest clock value of each object prefix, from each replica's `newest_row`."""
     clocks: dict[bytes, int] = {}
     for response in responses:
-        for key in (*response.rows, *(key for key in response.undecided if not _is_marker(key))):
+        for key in response.rows:
             prefix = key[OBJECT_PREFIX]
             clocks[prefix] = max(clocks.get(prefix, 0), timestamp_of(key).clock)
     return clocks
@@ -293,7 +293,7 @@ def newest_clocks(responses: Iterable[ReadResponse]) -> dict[bytes, int]:
 def _is_marker(key: bytes) -> bool:
     """Return whether an undecided row key has the highest timestamp, which no version has.
 
-    It stands for a proposed removal, or for an object that `lookup_versions` left out.
+    It stands for a proposed removal or update.
     """
     return key.endswith(bytes(TIMESTAMP_BYTES))
 

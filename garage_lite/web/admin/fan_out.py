@@ -17,7 +17,6 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.text.coded import shortened, with_codes
-from garage_lite.core.wire.mux import PeerFailed, missing_operation
 from garage_lite.web.admin.api import Request, Response, Signature
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
@@ -96,18 +95,13 @@ async def _call_remote(
     """Call another node and return its response, or why there is none. Raises NodeError."""
     if target not in context.up:
         return _Failure("The node is not connected.")
-    name = operation.name
-    payload = [name, {"node": "self", "body": body}, {"codes": True}]
-    try:
-        reply = await context.cluster.call(target, JSON_API, payload, timeout=seconds)
-    except PeerFailed as failure:
-        if failure.code != "NoSuchEndpoint":
-            raise
-        # The node runs an older release, which callers must be able to tell from a failure.
-        return _Failure(AdminError(failure.code, missing_operation(name)).line)
-    result = reply.payload
-    if isinstance(result, dict) and "result" in result:
-        result = with_codes(result["result"], result.get("codes"))
+    payload = [operation.name, {"node": "self", "body": body}, {"codes": True}]
+    reply = await context.cluster.call(target, JSON_API, payload, timeout=seconds)
+    match reply.payload:
+        case {"result": plain, "codes": codes}:
+            result = with_codes(plain, codes)
+        case _:
+            result = None
     match result:
         case {"success": {**success}} if target.hex() in success:
             response: Response = result["success"][target.hex()]

@@ -9,14 +9,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from garage_lite.core.layout.durability import Survival, durability, places_of
-from garage_lite.core.layout.links import SETTLE_MS, SETTLE_UNREPORTED_MS, Links
+from garage_lite.core.layout.links import SETTLE_MS, Links
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.version import compute
 from garage_lite.core.quorum import Consistency, quorums
 from tests.core.layout.build import GB, node
 
 MODE = Consistency.CONSISTENT
-OLD_MS = SETTLE_UNREPORTED_MS
 
 
 def ids(digits):
@@ -29,7 +28,7 @@ def layout(zones):
     return compute(1, Parameters(3), {node(n): role for n, role in enumerate(roles)}, None)
 
 
-def links(version, relayed, reporters=None, age_ms=OLD_MS):
+def links(version, relayed, reporters=None, age_ms=SETTLE_MS):
     """`relayed` has pairs of node numbers, such as "12 13". Both ends report them."""
     pairs = [frozenset(ids(pair)) for pair in relayed.split()]
     reporting = version.roles if reporters is None else ids(reporters)
@@ -87,35 +86,32 @@ def test_the_promise_is_made_exactly_if_every_survivor_has_its_quorums(zones, re
     assert (found.survival is Survival.READS_AND_WRITES) == survives
 
 
-@pytest.mark.parametrize(("reporters", "settle_ms"), [("012", SETTLE_MS), ("01", OLD_MS)])
-def test_a_new_relayed_link_ends_the_promise_but_warns_only_later(reporters, settle_ms):
+def test_a_new_relayed_link_ends_the_promise_but_warns_only_later():
     version = layout("abc")
-    early = links(version, "12", reporters, settle_ms - 1)
+    early = links(version, "12", age_ms=SETTLE_MS - 1)
     assert not early.only_paths()
     assert durability(version, MODE, early).survival is Survival.DATA_ONLY
-    assert links(version, "12", reporters, settle_ms).only_paths() == ids("0")
+    assert links(version, "12", age_ms=SETTLE_MS).only_paths() == ids("0")
 
 
-def test_a_relay_speaks_for_two_older_releases_only():
-    places, carried = places_of(layout("abc")), {node(0): {frozenset(ids("12")): OLD_MS}}
+def test_a_relay_speaks_for_a_pair_only_while_neither_end_reports():
+    places, carried = places_of(layout("abc")), {node(0): {frozenset(ids("12")): SETTLE_MS}}
     assert Links(places, carried).only_paths() == ids("0")
     assert not Links(places, carried | {node(1): {}}).relays()
 
 
 @pytest.mark.parametrize(
-    ("zones", "relayed", "up", "reporters", "cut_off"),
+    ("zones", "relayed", "up", "cut_off"),
     [
-        ("abc", "12", "1", "1", "2"),
-        ("abc", "12", "10", "10", ""),
-        ("abc", "12", "10", "1", ""),
-        ("abc", "", "1", "1", ""),
-        ("abcd", "12 13 23", "1", "1", "23"),
-        ("abcd", "12", "13", "13", ""),
-        ("abcb", "12 23", "13", "13", "2"),
-        ("abcb", "12 23", "13", "1", "2"),
-        ("abcb", "12", "13", "13", ""),
+        ("abc", "12", "1", "2"),
+        ("abc", "12", "10", ""),
+        ("abc", "", "1", ""),
+        ("abcd", "12 13 23", "1", "23"),
+        ("abcd", "12", "13", ""),
+        ("abcb", "12 23", "13", "2"),
+        ("abcb", "12", "13", ""),
     ],
 )
-def test_a_node_may_be_on_if_no_running_node_would_see_it(zones, relayed, up, reporters, cut_off):
-    found = links(layout(zones), relayed, reporters, age_ms=0)
-    assert found.cut_off(node(1), ids(up)) == ids(cut_off)
+def test_a_node_may_be_on_if_no_running_node_would_see_it(zones, relayed, up, cut_off):
+    found = links(layout(zones), relayed, up, age_ms=0)
+    assert found.cut_off(ids(up)) == ids(cut_off)

@@ -74,15 +74,14 @@ def fewest_copies(nodes):
     return min(copies[named(block).hex()] for block in BLOCKS)
 
 
-def ignore_tickets(patching, services=None):
-    """Make replicas sync each block by itself, as version 0.1.0 does."""
+def ignore_tickets(patching):
+    """Make replicas sync each block by itself, for comparison."""
     keep = BlockService.keep
 
-    def older(self, *arguments, verify):
-        is_older = services is None or self in services
-        return keep(self, *arguments[: 4 if is_older else 5], verify=verify)
+    def without_ticket(self, *arguments, verify):
+        return keep(self, *arguments[:4], verify=verify)
 
-    patching.setattr(BlockService, "keep", older)
+    patching.setattr(BlockService, "keep", without_ticket)
 
 
 @pytest.mark.tier("medium")
@@ -140,8 +139,8 @@ def test_batches_take_no_longer_on_a_slow_link(blocks, rate, condition, monkeypa
     assert seconds[0] <= 1.03 * seconds[1]
 
 
-@pytest.mark.parametrize("trouble", ["dead", "frozen", "full", "failed sync", "older"])
-def test_one_replica_in_trouble_delays_nothing_and_catches_up(trouble, monkeypatch):
+@pytest.mark.parametrize("trouble", ["dead", "frozen", "full", "failed sync"])
+def test_one_replica_in_trouble_delays_nothing_and_catches_up(trouble):
     async def test(cluster):
         third = cluster.nodes[2]
         finish = await half_staged(cluster)
@@ -149,9 +148,6 @@ def test_one_replica_in_trouble_delays_nothing_and_catches_up(trouble, monkeypat
             third.kill(power=True, keep=0)
         elif trouble == "frozen":
             cluster.freeze(2)
-        elif trouble == "older":
-            ignore_tickets(monkeypatch, [third.running.storage.blocks.service])
-            del third.running.cluster.endpoints.handlers[COMMIT]
         else:
             fail_packs(
                 third, *(("write", errno.ENOSPC) if trouble == "full" else ("sync", errno.EIO))

@@ -11,7 +11,6 @@ from typing import NamedTuple
 import pytest
 
 from garage_lite.core.cluster.block import bulk
-from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.workers.block import resync
@@ -234,28 +233,6 @@ def test_nothing_is_exchanged_through_a_relay() -> None:
         assert max(await copy.end(SECOND, THIRD)) < 2.1
         sent = cluster.network.uplink_bytes
         assert all(sent[node] < 0.05 * sum(PHOTOS) for node in cluster.ids([SECOND, THIRD]))
-
-    run(test)
-
-
-@pytest.mark.parametrize("older", [FIRST, THIRD])
-def test_an_older_release_costs_no_more_than_two_copies(older: int) -> None:
-    """Such a node neither serves nor gets parts of the listing."""
-
-    async def test(cluster: Cluster) -> None:
-        handlers = cluster.nodes[FIRST].running.cluster.endpoints.handlers
-        serve = handlers.pop(bulk.LIST_PART)
-
-        async def serve_the_newer(request):
-            if request.peer == cluster.nodes[THIRD].id:
-                raise InvalidArgument("not known")
-            return await serve(request)
-
-        if older == THIRD:
-            handlers[bulk.LIST_PART] = serve_the_newer
-        copy = FirstCopy(cluster, PHOTOS)
-        await copy.begin(SECOND, THIRD)
-        assert max(await copy.end(SECOND, THIRD)) < 2.1
 
     run(test)
 

@@ -129,21 +129,8 @@ def test_no_tombstone_is_marked_while_a_replica_has_the_deleted_version():
     play(drive)
 
 
-def test_an_older_release_is_not_told_that_it_may_drop_an_unmarked_tombstone():
-    async def drive(run):
-        a, b, _ = run.cluster.nodes
-        await a.run(put, "photos", "key", OLD)
-        await a.run(delete)
-        await fast_forward(400)
-        sent = [*rows(a).items(), min(rows(a, Table.BLOCK_REF).items())]
-        reply = await a.run(lambda node: node.cluster.call(b.id, HOLD, [1, [], sent]))
-        assert reply.payload == [1]
-
-    play(drive)
-
-
 def test_a_removal_that_was_not_checked_against_a_lock_is_never_marked():
-    """An older release can deliver such a removal. The mark would make it win over the lock."""
+    """A stored row may have such a removal. The mark would make it win over the lock."""
 
     async def drive(run):
         a, b, _ = run.cluster.nodes

@@ -7,7 +7,6 @@ import asyncio
 import pytest
 
 from garage_lite.core.cluster.table.paxos_acceptor import LEARN
-from garage_lite.core.cluster.table.service import ReadOp
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from tests.sim.cases.bulk import stored
@@ -51,7 +50,6 @@ def test_a_thousand_take_two_round_trips(bucket: Bucket) -> None:
         pytest.param("table.version_history.TOP", 4, id="in one answer"),
         pytest.param("table.version_history.TOP", 1, id="long histories"),
         pytest.param("table.version_history.ROWS_RESPONSE_BYTES_MAX", 300, id="no room"),
-        pytest.param("cluster.table.service._READ_OPS", range(ReadOp.NAMED), id="older peers"),
     ],
 )
 def test_a_node_deletes_what_it_has_missed(

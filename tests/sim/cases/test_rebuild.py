@@ -86,7 +86,7 @@ async def replace_node(cluster: Cluster) -> SimNode:
     return new
 
 
-def make_older(node: SimNode) -> None:
+def serve_no_bulk_reads(node: SimNode) -> None:
     for endpoint in (bulk.LIST, bulk.LIST_PART, bulk.READ):
         del node.running.cluster.endpoints.handlers[endpoint]
 
@@ -115,7 +115,7 @@ async def complete(cluster: Cluster, node: SimNode, count: int = FEW) -> None:
 def test_one_sender_fills_its_link_and_reads_in_order(lose, count: int, size: int) -> None:
     async def test(cluster: Cluster) -> None:
         await plant_blocks(cluster, count, size)
-        make_older(cluster.nodes[1])
+        serve_no_bulk_reads(cluster.nodes[1])
         lost = cluster.loop.time()
         node = await lose(cluster)
         began = await received(cluster, node, count // 4)
@@ -267,12 +267,12 @@ def test_a_block_that_is_deleted_on_its_way_stays_queued_for_deletion() -> None:
     run_on(test)
 
 
-@pytest.mark.parametrize("senders", ["older release", "single files"])
+@pytest.mark.parametrize("senders", ["no bulk reads", "single files"])
 def test_the_queue_fetches_what_no_peer_lists(senders: str) -> None:
     async def test(cluster: Cluster) -> None:
         for node in cluster.nodes[:2]:
-            if senders == "older release":
-                make_older(node)
+            if senders == "no bulk reads":
+                serve_no_bulk_reads(node)
             else:
                 queue_of(node).store.files.writes_packs = False
                 await node.run(lambda one: one.storage.blocks.store.files.look_for_single_files())

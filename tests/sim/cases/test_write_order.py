@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from garage_lite.core.cluster.table.paxos_acceptor import LEARN
-from garage_lite.core.cluster.table.service import READ, WRITE, ReadOp, RowService
+from garage_lite.core.cluster.table.service import READ, WRITE, ReadOp
 from garage_lite.core.crdt import Lww
 from garage_lite.core.hlc import MAX_LEAD_US
 from garage_lite.core.ids import BucketId, VersionId
@@ -92,23 +92,11 @@ def writes(node, bucket):
     }
 
 
-def ignore_newest_only(monkeypatch):
-    """Make replicas respond to the timestamp read like those of 0.1.0 (data format 1)."""
-    read = RowService._read
-
-    def released(self, op, *arguments):
-        return read(self, op, *(arguments[:3] if op is ReadOp.NAMED else arguments))
-
-    monkeypatch.setattr(RowService, "_read", released)
-
-
 @pytest.mark.tier("medium")
 @pytest.mark.parametrize(
-    ("bucket", "older_replicas"),
-    [(BUCKET, False), (VERSIONED, False), (SUSPENDED, False), (LIMITED, False), (VERSIONED, True)],
-    ids=["off", "enabled", "suspended", "quota", "older replicas"],
+    "bucket", [BUCKET, VERSIONED, SUSPENDED, LIMITED], ids=["off", "enabled", "suspended", "quota"]
 )
-def test_every_write_follows_a_missed_one_from_a_faster_clock(bucket, older_replicas, monkeypatch):
+def test_every_write_follows_a_missed_one_from_a_faster_clock(bucket):
     async def test(cluster):
         await add_bucket(cluster, bucket)
         await at(cluster, 0, put, bucket, b"small", SMALL)
@@ -118,15 +106,13 @@ def test_every_write_follows_a_missed_one_from_a_faster_clock(bucket, older_repl
         for number, key in enumerate(kinds):
             # Each is further ahead, so that what node 2 learns from one key is no use for the next.
             cluster.nodes[0].clock.skew_us += 300_000_000
-            for _ in range(1 + number % 2 * 4):  # An older replica omits a key with many versions.
+            for _ in range(1 + number % 2 * 4):  # Every other key has a long history.
                 await at(cluster, 0, put, bucket, key, b"earlier")
         await reconnect(cluster)
         for key, (write, expected) in kinds.items():
             await at(cluster, 2, lambda _, write=write, key=key: write(key))
             assert await at(cluster, 1, get_or_none, bucket, key) == expected, key
 
-    if older_replicas:
-        ignore_newest_only(monkeypatch)
     with small_and_late():
         run_on(test)
 
@@ -154,8 +140,7 @@ def test_a_part_and_an_attribute_follow_missed_ones_from_a_faster_clock():
         run_on(test)
 
 
-@pytest.mark.parametrize("older_replicas", [False, True])
-def test_the_timestamp_read_includes_an_undecided_write(older_replicas, monkeypatch):
+def test_the_timestamp_read_includes_an_undecided_write():
     async def test(cluster):
         learning = cluster.network.hold(lambda _, called, __: called == LEARN)
         await scripted.put(cluster, 0, b"chosen")
@@ -169,8 +154,6 @@ def test_the_timestamp_read_includes_an_undecided_write(older_replicas, monkeypa
         await reconnect(cluster)
         assert await at(cluster, 0, get_or_none, BUCKET, b"key") == b"last"
 
-    if older_replicas:
-        ignore_newest_only(monkeypatch)
     run_on(test)
 
 

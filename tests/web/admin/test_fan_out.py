@@ -11,8 +11,8 @@ from garage_lite.cli.remote import maintenance
 from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Endpoints
-from garage_lite.core.net.rpc.session import JSON_API, RpcRequest, operations_handler
-from garage_lite.core.text.coded import coded
+from garage_lite.core.net.rpc.session import JSON_API, Handler, RpcRequest, operations_handler
+from garage_lite.core.text.coded import coded, codes_in
 from garage_lite.core.wire.mux import PeerFailed, pack_payload, unpack_payload
 from garage_lite.web.admin.handlers.node import SNAPSHOT_SECONDS
 from garage_lite.web.admin.operations import bound_operations, call
@@ -35,6 +35,7 @@ class ThreeNodes:
         self.registry = PeerRegistry()
         here, there = Endpoints(), Endpoints()
         there.serve(JSON_API, self._answer)
+        self.there = there
         cluster = unchecked_cluster(HERE, here, self.registry.peers_of(HERE, here))
         self.registry.peers_of(PEER, there)
         self.context = replace(lone.context, cluster=cluster)
@@ -46,7 +47,7 @@ class ThreeNodes:
         self.asked.append(request.payload)
         if isinstance(self.answer, Exception):
             raise self.answer
-        return self.answer
+        return {"result": self.answer, "codes": codes_in(self.answer)}
 
     async def do(self, name: str, node: str, body: Any = None) -> Any:
         return await call(self.context, name, {"node": node, "body": body})
@@ -85,6 +86,13 @@ async def test_what_another_says_is_wrong_is_told_once(lone: Lone) -> None:
     assert found == {"success": {}, "error": {PEER.hex(): said}}
 
 
+def _over_the_wire(handler: Handler) -> Handler:
+    async def handle(request: RpcRequest) -> Any:
+        return unpack_payload(pack_payload(await handler(request)))
+
+    return handle
+
+
 async def test_the_messages_of_another_node_keep_their_codes(lone: Lone) -> None:
     message = coded("request.too_long", "Any wording", bytes=70_000)
 
@@ -96,10 +104,7 @@ async def test_the_messages_of_another_node_keep_their_codes(lone: Lone) -> None
 
     trio, french = await trio_with(lone), "La requête dépasse 70\u202f000 octets"
     for run, expected in ((list_workers, french), (refuse, f"InvalidRequest (400): {french}")):
-        request = SimpleNamespace(payload=["ListWorkers", {}, {"codes": True}])
-        trio.answer = unpack_payload(
-            pack_payload(await operations_handler({"ListWorkers": run})(request))
-        )
+        trio.there.handlers[JSON_API] = _over_the_wire(operations_handler({"ListWorkers": run}))
         found = await trio.do("ListWorkers", PEER.hex())
         assert list(translations("fr", messages_in(found)).values()) == [expected]
 
@@ -113,8 +118,8 @@ async def test_an_operation_that_another_node_lacks(lone: Lone) -> None:
     cluster = SimpleNamespace(peers=trio.context.cluster.peers, call=refuse)
     trio.context = replace(trio.context, cluster=cluster)
     found = await trio.do("CompactMetadata", PEER.hex(), {})
-    expected = "NoSuchEndpoint (404): The node's version has no operation 'CompactMetadata'."
-    assert found["error"][PEER.hex()].startswith(expected)
+    expected = "there is no operation"
+    assert expected in found["error"][PEER.hex()] and not found["success"]
 
 
 async def test_malformed_answers(lone: Lone) -> None:

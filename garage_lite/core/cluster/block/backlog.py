@@ -5,10 +5,9 @@
     block/fetch   [block, wait for the result?] -> whether the block is durable, or nil
 
 An expected block is queued for resync in the record of its references, and that entry names its
-source. The backlog therefore survives a restart, and an older release fetches it like any missing
-block. The resync workers pass over a block while it is in the backlog. Afterwards they remove its
-entry, or fetch it from any node if that has failed here. Until they have tried, such a block still
-counts towards the bound of the backlog.
+source. The backlog therefore survives a restart. The resync workers pass over a block while it is
+in the backlog. Afterwards they remove its entry, or fetch it from any node if that has failed here.
+Until they have tried, such a block still counts towards the bound of the backlog.
 """
 
 from __future__ import annotations

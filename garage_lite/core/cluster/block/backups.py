@@ -31,7 +31,6 @@ from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, NodeId
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Buffer
-from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND
 
 log = logging.getLogger(__name__)
@@ -83,18 +82,14 @@ class ClusterBackups:
         self._is_connected.set()
 
     async def sources(self, nodes: Collection[NodeId]) -> tuple[list[Source], list[NodeId]]:
-        """Return the backups of these nodes, the nearest first, and the nodes that did not answer.
-
-        A node of release 0.3.0 or older can't offer its backups.
-        """
+        """Return these nodes' backups, the nearest first, and the nodes that did not answer."""
         me, found, silent = self._cluster.node, list[Source](), []
         for node in sorted({me, *nodes}):
             try:
                 reply = await self._cluster.call(node, LIST, None)
                 found += [Source(node, address) for address in reply.payload]
-            except NodeError as error:
-                is_older = isinstance(error, PeerFailed) and error.code == "NoSuchEndpoint"
-                silent += [] if is_older else [node]
+            except NodeError:
+                silent.append(node)
         return sorted(found, key=lambda one: (one.address[:1] != "/", one.node != me)), silent
 
     async def read(self, source: Source, names: Names, keep: Keep) -> None:

@@ -10,8 +10,7 @@ works.
                 aware:  the sender has acted on the receiver's record of it
                 absent: [[node, time of the last contact], ...] for the nodes that are down
 
-core/sync/missed_collections.py explains `missed` and `absent`. Releases up to 0.3.0 do not send
-`absent`.
+core/sync/missed_collections.py explains `missed` and `absent`.
 """
 
 from __future__ import annotations
@@ -120,8 +119,10 @@ class PeerIncarnations:
         return self._clock.now_ms() - self._seen[node].last_seen_ms if node in self._checked else 0
 
     async def _withdraw_lone_reports(self) -> None:
-        """Forget the collections that this node made without most others, since older releases
-        would believe it."""
+        """Clear the stored `missed_gc` flags if half of the nodes have one.
+
+        This node was then the one that was cut off, and its records say nothing about the others.
+        """
         nodes = self._layout.history.storage_nodes()
         marked = [node for node in nodes if self.seen(node).missed_gc]
         if 2 * len(marked) >= len(nodes):
@@ -153,11 +154,11 @@ class PeerIncarnations:
             priority=URGENT,
         )
         match reply.payload:
-            case [bytes() as store, int() as sequence, memory, *more]:
+            case [bytes() as store, int() as sequence, memory, list() as absent, *_]:
                 if aware:
                     self._aware.discard(node)
                 await self._update_record(node, store, sequence, aware=False)
-                has_acted = await self._check_peer_record(node, memory, *more)
+                has_acted = await self._check_peer_record(node, memory, absent)
             case _:
                 raise InvalidArgument("a peer sent a malformed handshake response")
         if has_acted and not aware:
@@ -165,11 +166,18 @@ class PeerIncarnations:
 
     async def _on_hello(self, request: RpcRequest) -> list[Any]:
         match request.payload:
-            case [bytes() as store, int() as sequence, bool() as aware, memory, *more]:
+            case [
+                bytes() as store,
+                int() as sequence,
+                bool() as aware,
+                memory,
+                list() as absent,
+                *_,
+            ]:
                 record = None if aware else self._packed_record(request.peer)
                 response = [*self._own(request.peer), record, self._absent()]
                 await self._update_record(request.peer, store, sequence, aware=aware)
-                if await self._check_peer_record(request.peer, memory, *more):
+                if await self._check_peer_record(request.peer, memory, absent):
                     self.wake()
                 return response
         raise InvalidArgument("a peer sent a malformed handshake")
@@ -207,19 +215,17 @@ class PeerIncarnations:
         down = sorted(node for node in self._members() if not self._cluster.is_up(node))
         return [(node, self.seen(node).last_seen_ms) for node in down]
 
-    def _seen_later(self, absent: Any) -> set[NodeId]:
+    def _seen_later(self, absent: list[Any]) -> set[NodeId]:
         """Return the nodes in a peer's `absent` that it heard from long after this node did."""
         found = set()
-        for one in absent if isinstance(absent, list) else ():
+        for one in absent:
             match one:
                 case [bytes() as node, int() as at_ms] if node in self._members():
                     if at_ms - self.seen(NodeId(node)).last_seen_ms >= LATER_MS_MIN:
                         found.add(NodeId(node))
         return found
 
-    async def _check_peer_record(
-        self, node: NodeId, memory: Any, absent: Any = None, *_: Any
-    ) -> bool:
+    async def _check_peer_record(self, node: NodeId, memory: Any, absent: list[Any]) -> bool:
         """Check a peer's record of this node, and begin a recovery if it shows a loss. Return
         whether the peer should now replace its record."""
         match memory:

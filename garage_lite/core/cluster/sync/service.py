@@ -20,7 +20,6 @@ import asyncio
 from itertools import chain
 from typing import Any, Final
 
-from garage_lite.core.cluster.layout.ownership import is_replica
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.digests import RowDigests
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
@@ -78,18 +77,12 @@ class SyncService:
         """
         self._layout.refuse_stale(peer, version, allow_fork=True)
 
-    def _is_replica(self, peer: NodeId, version: int, shard: Shard) -> bool:
-        """Releases up to 0.4.0 push the rows of shards that they have lost, if given a digest."""
-        is_ahead = version > self._layout.history.current.number
-        return is_ahead or is_replica(self._layout.lookup, peer, shard)
-
     async def _on_digests(self, request: RpcRequest) -> list[Any]:
         match request.payload:
             case [int() as version, list() as requested, *_] if len(requested) <= SHARDS_MAX:
                 self._refuse_stale(request.peer, version)
                 shards = [_parse_shard(*one[:2]) for one in requested]
-                shared = [one for one in shards if self._is_replica(request.peer, version, one)]
-                found = await self._compute(shared)
+                found = await self._compute(shards)
                 return [
                     [_compared(found.get(shard), one[2]), self._recovering.is_recovering(shard)]
                     for shard, one in zip(shards, requested, strict=True)

@@ -4,9 +4,7 @@
                        -> [index of each row that is durable here with exactly this value, ...]
     tombstones/forget: [layout version, [], [[key, value], ...]] -> nil
 
-In the empty list, releases up to 0.3.0 name the replicas that they do not want to wait for. Such a
-request is refused. Releases up to 0.4.0 do not send the `true`, and drop tombstones without marking
-them. The response to them leaves out the rows that need the mark, which a newer replica collects.
+The `[]` and the `true` are not read. They are sent because 0.6.0 requires them.
 """
 
 from __future__ import annotations
@@ -17,13 +15,13 @@ from typing import Any, Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.service import RowService, WriteFlags
-from garage_lite.core.errors import InvalidArgument, Unavailable
+from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.sync.digest import shard_of
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.table.tombstones import is_harmless, is_tombstone_row, marked_aborted
+from garage_lite.core.table.tombstones import is_tombstone_row, marked_aborted
 from garage_lite.core.wire.send_queue import BACKGROUND
 
 HOLD: Final = "tombstones/hold"
@@ -97,22 +95,15 @@ class TombstoneCollector:
     async def _on_hold(self, request: RpcRequest) -> list[int]:
         rows = self._read(request)
         await self._store(rows)
-        sender_marks = request.payload[3:4] == [True]
-        return [
-            index
-            for index, (key, value) in enumerate(rows)
-            if self._view.get(key) == value and (sender_marks or is_harmless(key, value))
-        ]
+        return [index for index, (key, value) in enumerate(rows) if self._view.get(key) == value]
 
     async def _on_forget(self, request: RpcRequest) -> None:
         await self._rows.drop_equal(self._read(request))
 
     def _read(self, request: RpcRequest) -> list[Row]:
         match request.payload:
-            case [int() as version, list() as absent, list() as rows, *_] if len(rows) <= ROWS_MAX:
+            case [int() as version, _, list() as rows, *_] if len(rows) <= ROWS_MAX:
                 self._layout.refuse_stale(request.peer, version)
-                if absent:
-                    raise Unavailable("tombstones are kept until every replica has them")
                 return [_tombstone(row) for row in rows]
         raise InvalidArgument("a peer sent a malformed tombstones message")
 

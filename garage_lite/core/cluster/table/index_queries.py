@@ -4,8 +4,8 @@
                  -> nil | [[undecided object prefix, ...], rows read, answer]
 
 core/store/files/index_messages.py defines queries and answers. A replica responds with nil while
-its index is incomplete, and an older release does not know the endpoint. Without the answers of a
-read quorum, the caller scans the object rows instead.
+its index is incomplete. Without the answers of a read quorum, the caller scans the object rows
+instead.
 """
 
 from __future__ import annotations

@@ -369,7 +369,8 @@ class PaxosAcceptorService:
                 list() | None as learnt,
                 bytes() as down_to,
                 list() as checks,
-                *more,
+                bool() as is_settling,
+                *_,
             ]:
                 self._rows.layout.refuse_stale(request.peer, version)
                 response = await self.prepare(
@@ -378,7 +379,7 @@ class PaxosAcceptorService:
                     None if learnt is None else _chosen(learnt),
                     down_to,
                     read_preconditions(checks),
-                    more[:1] == [True],  # Releases before 0.5.0 don't send it.
+                    is_settling,
                 )
                 return list(response) if isinstance(response, Ballot) else pack_promised(response)
         raise InvalidArgument("a peer sent a malformed prepare message")

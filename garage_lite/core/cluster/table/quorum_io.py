@@ -159,9 +159,7 @@ class QuorumRows:
             _fail(outcome)
 
     async def _write_at(self, node: NodeId, payload: list[Any]) -> None:
-        reply = await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
-        if not isinstance(reply.payload, list):
-            raise StorageFailed("a peer sent a malformed response to a write")
+        await self._cluster.call(node, WRITE, payload, timeout=DEADLINE_SECONDS)
 
     # --- reading
 
@@ -215,12 +213,13 @@ class QuorumRows:
                 list() as undecided,
                 list() as inline,
                 list() as gaps,
-                *more,
+                summary,
+                *_,
             ]:
                 keys = flat[::2]
                 rows = dict(zip(keys, flat[1::2], strict=True))
                 companions = tuple((key, value) for key, value in inline)
-                segments = read_segments(more[0]) if more and more[0] is not None else None
+                segments = None if summary is None else read_segments(summary)
                 return ReadResponse(
                     rows, covered_to, tuple(undecided), companions, read_gaps(gaps, keys), segments
                 )

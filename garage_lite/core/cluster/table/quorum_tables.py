@@ -44,7 +44,6 @@ from garage_lite.core.errors import (
     CallerError,
     DiskNotResponding,
     GarageLiteError,
-    InvalidArgument,
     QuorumNotReached,
     StorageFailed,
     Unavailable,
@@ -491,12 +490,6 @@ class QuorumTables:
         """Nothing is repaired or settled, because a writer needs only an upper bound."""
         start = in_bucket(Table.OBJECT, bucket_of(prefixes[0]))
         responses = await self._responses(start, ReadOp.NAMED, start, prefixes, [], True)
-        # A replica of 0.1.0 (data format 1) leaves out objects with many versions or undecided
-        # rows.
-        omitted = sorted({object_prefix_of(key) for one in responses for key in one.undecided})
-        reads = (self._responses(one, ReadOp.VERSIONS, one, None, b"", 0) for one in omitted)
-        for more in await asyncio.gather(*reads) if omitted else ():
-            responses += more
         return version_history.newest_clocks(responses)
 
     async def lookup_versions(
@@ -507,8 +500,8 @@ class QuorumTables:
         start = in_bucket(Table.OBJECT, bucket)
         try:
             merged = await self._read(start, ReadOp.NAMED, start, prefixes, keys)
-        except (InvalidArgument, QuorumNotReached):
-            # Older nodes reject this request. Any other error recurs when the caller reads the key.
+        except QuorumNotReached:
+            # The cause may concern one key. The caller reads each by itself, and meets it there.
             return {}
         return version_history.group_by_object(
             merged, prefixes + [object_prefix_of(key) for key in keys]

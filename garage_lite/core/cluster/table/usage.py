@@ -1,8 +1,6 @@
 """Asks the replicas of a bucket what counts against its quotas.
 
-    bucket/usage: [bucket id] -> the fields of `Usage`
-
-Nodes of releases without this endpoint are represented by their counters.
+bucket/usage: [bucket id] -> the fields of `Usage`
 """
 
 from __future__ import annotations

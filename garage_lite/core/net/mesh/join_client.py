@@ -71,7 +71,7 @@ class ClusterPreview(NamedTuple):
     skew_us: int
     """How far its clock is ahead of the local clock."""
     zones: tuple[str, ...] = ()
-    """The zone names of its layout. Older releases send none."""
+    """The zone names of its layout."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ Name = TypeVar("Name")
 
 
 class SummaryRequest(NamedTuple):
-    """The last argument of a listing's range read. Version 0.1.0 (data format 1) ignores it."""
+    """The last argument of a listing's range read."""
 
     versions: bool
     """Whether delete markers and noncurrent versions are listed."""

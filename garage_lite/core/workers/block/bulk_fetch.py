@@ -38,7 +38,7 @@ from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel, in_background
 from garage_lite.core.text.plurals import format_count
-from garage_lite.core.wire.mux import WINDOW_BYTES, PeerFailed
+from garage_lite.core.wire.mux import WINDOW_BYTES
 from garage_lite.core.wire.send_queue import BACKGROUND
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -212,7 +212,7 @@ class BulkFetch:
             while running:
                 await wait_for_one()
             self._passed.add(peer)
-        except NodeError as error:  # Older releases do not have the endpoints.
+        except NodeError as error:
             level = logging.INFO if listed_bytes else logging.DEBUG
             log.log(level, "The bulk fetch from node %s ends: %s", peer.hex()[:16], error.message)
         finally:
@@ -226,11 +226,7 @@ class BulkFetch:
         total = 0
         while cursor is not None:
             wanted = [cursor, max(PART_WINDOWS * window.size, total // GROWTH_SHARE)]
-            try:
-                reply = await self._cluster.call(peer, LIST_PART, wanted, priority=BACKGROUND)
-            except PeerFailed:  # Releases up to 0.3.0 only list everything.
-                rest = b""
-                break
+            reply = await self._cluster.call(peer, LIST_PART, wanted, priority=BACKGROUND)
             listed, after, has_skipped, *_ = reply.payload
             if has_skipped and rest is None:
                 rest = cursor

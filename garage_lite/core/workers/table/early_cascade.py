@@ -8,7 +8,7 @@ itself only after half that time. This worker asks instead of waiting:
    that (`core/cluster/block/read_leases.py`).
 3. If no node is reading it, the cascade runs.
 
-If a node cannot be asked, such as one that runs an older version, the cascade keeps its due time.
+If a node cannot be asked, the cascade keeps its due time.
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ def cut_off_nodes(context: AdminContext) -> set[NodeId]:
     history, me = context.layout.history, context.facts.node
     # A node that was added during the outage has never had a link to them, and proves nothing.
     witnesses = {me, *context.up.intersection(history.active[0].roles)}
-    return links_of(context, history.current).cut_off(me, witnesses) - context.up
+    return links_of(context, history.current).cut_off(witnesses) - context.up
 
 
 def _nodes(context: AdminContext) -> tuple[NodeObservation, ...]:

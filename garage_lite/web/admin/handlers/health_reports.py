@@ -214,9 +214,7 @@ async def _ask_nodes(
     targets = sorted({context.facts.node, *asked})
     responses = await on_nodes(context, ops.GetNodeHealth, targets, own_report, {}, REPORT_SECONDS)
     reports = {node: each for node, each in responses["success"].items() if _is_object(each)}
-    # A release without the operation has answered, so it is not silent.
-    silent = {node for node, error in responses["error"].items() if "NoSuchEndpoint" not in error}
-    return _Answers(reports, silent)
+    return _Answers(reports, set(responses["error"]))
 
 
 def _stands_in_for_report(logged: HealthCondition, unreported: Collection[str]) -> bool:

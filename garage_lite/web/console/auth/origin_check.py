@@ -106,9 +106,7 @@ class OriginCheck:
             own = domain_url
         if own is None:
             return OriginRejection(421, "wrong_host")
-        # A node of 0.1.0 (data format 1) spells out the default port when it pairs with this one.
-        spellings = (own, own + _PORTS[own.partition(":")[0]])
-        if request.origin is not None and request.origin.lower() not in spellings:
+        if request.origin is not None and request.origin.lower() != own:
             return OriginRejection(403, "wrong_origin")
         if request.method in SAFE_METHODS:
             return None

@@ -19,7 +19,6 @@ from aiohttp import web
 
 from garage_lite import __version__
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.layout.zones import existing_spelling
 from garage_lite.core.net.mesh.join_client import JoinFailed, preview_cluster
 from garage_lite.core.net.rpc.identity import key_from_seed
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
@@ -117,10 +116,7 @@ async def pair(ctx: RequestContext) -> web.StreamResponse:
             raise bad_request("`host`, `port` and `code` are required")
     if not isinstance(zone, str) or len(zone) > 100 or not 0 < port < 65_536:
         raise bad_request("`zone` or `port` is not valid")
-    roles = ctx.node.admin.layout.history.current.roles
-    # The new machine may run a release that does not do this itself.
-    zone = existing_spelling(" ".join(zone.split()), {role.zone for role in roles.values()})
-    wishes = {"zone": zone, "offlineReading": more.get("offlineReading") is True}
+    wishes = {"zone": " ".join(zone.split()), "offlineReading": more.get("offlineReading") is True}
     if not (await read_network(ctx.console.files)).includes(host):
         raise InvalidArgument("A new box can only be added from its own network.")
     target = PairingTarget(host, port)

@@ -52,7 +52,7 @@ async def pair_with(
 ) -> str:
     """Pair with a new machine, and return its name once it is a node of this cluster.
 
-    `wishes` has its "zone" and "offlineReading". Older releases ignore the latter.
+    `wishes` has its "zone" and "offlineReading".
     Raises WrongCode, or Unavailable with the machine's reason.
     """
     mesh = node.admin.require_mesh()
@@ -78,8 +78,6 @@ async def pair_with(
         match unseal(agreed.key, b"B", _bytes(reply, "sealed")):
             case {"error": None, "name": str() as name}:
                 return name[:253]
-            case {"error": None}:  # 0.1.0 (data format 1)
-                return str(identity.get("hostname", ""))[:253]
             case {"error": str() as error, **more}:
                 why = shortened(restored(error, more.get("errorCode")), 500)
                 raise Unavailable(coded("pairing.failed", "The box can't join: {why}", why=why))

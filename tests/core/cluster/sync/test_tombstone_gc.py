@@ -8,11 +8,9 @@ import asyncio
 
 import pytest
 
-from garage_lite.core.cluster.sync.tombstone_gc import FORGET, HOLD
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.tombstones import RETRY_US, STAGGER_US
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS
-from garage_lite.core.wire.mux import PeerFailed
 from tests.core.cluster.sync.sample_rows import bucket_in, deletion, reference, version
 from tests.core.cluster.syncing import Syncing, node_id
 from tests.sim.harness.loop import run
@@ -153,19 +151,5 @@ def test_an_absent_node_holds_back_only_its_own_partitions() -> None:
                 await w.sweep(0, 1, 2)
             left = {key for node in range(3) for key in w.rows(node)}
             assert len(left) == 150 and {key[1] for key in left} == {own}
-
-    run(main())
-
-
-@pytest.mark.parametrize("endpoint", [HOLD, FORGET])
-def test_an_older_release_cannot_collect_here_without_an_owner(endpoint) -> None:
-    async def main() -> None:
-        async with Syncing(3) as w:
-            await write_and_delete(w)
-            w.cut(2)
-            w.pass_time(30 * DAY_MS)
-            before = w.rows(1)
-            answer = await w.answer(0, 1, endpoint, [1, [node_id(2)], [*map(list, before.items())]])
-            assert isinstance(answer, PeerFailed) and w.rows(1) == before
 
     run(main())

@@ -213,7 +213,7 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
 @pytest.mark.parametrize(
     ("answer", "expected"),
     [
-        (PeerFailed("NoSuchEndpoint", "There is no operation", 404), set()),
+        (PeerFailed("NoSuchEndpoint", "There is no operation", 404), {"no_report"}),
         (Unavailable("no answer"), {"no_report"}),
         ({"checking": True}, {"checking"}),
         ({"forwardBacklogBytes": 5}, {"forwarding"}),
@@ -231,7 +231,16 @@ async def test_a_bucket_says_that_it_keeps_versions(lone):
             {"limit_reached", "copying_paused"},
         ),
     ],
-    ids=["older", "silent", "checking", "backlog", "trouble", "newer", "missing disk", "no room"],
+    ids=[
+        "starting",
+        "silent",
+        "checking",
+        "backlog",
+        "trouble",
+        "newer",
+        "missing disk",
+        "no room",
+    ],
 )
 async def test_what_another_node_reports(lone, answer, expected):
     await lay_out(lone, "a", "b")
@@ -240,7 +249,7 @@ async def test_what_another_node_reports(lone, answer, expected):
     async def ask(*_, **__):
         if isinstance(answer, Exception):
             raise answer
-        return SimpleNamespace(payload={"success": {peer.hex(): answer}})
+        return SimpleNamespace(payload={"result": {"success": {peer.hex(): answer}}, "codes": {}})
 
     peers = SimpleNamespace(connected=lambda: [peer])
     cluster = SimpleNamespace(peers=peers, call=ask, clock_is_sane=lambda: True)
@@ -256,7 +265,7 @@ async def test_the_file_systems_of_other_nodes_are_warnings(lone):
     report = {"fileSystemWarnings": [warning, warning | {"risk": "newer"}, None]}
 
     async def ask(*_, **__):
-        return SimpleNamespace(payload={"success": {peer: report}})
+        return SimpleNamespace(payload={"result": {"success": {peer: report}}, "codes": {}})
 
     peers = SimpleNamespace(connected=lambda: [bytes.fromhex(peer)])
     cluster = SimpleNamespace(peers=peers, call=ask, clock_is_sane=lambda: True)

@@ -112,13 +112,13 @@ def test_a_form_needs_the_origin_alone() -> None:
 @pytest.mark.parametrize(
     ("host", "origin", "is_accepted"),
     [
-        ("192.168.1.7", "http://192.168.1.7:80", True),
+        ("192.168.1.7", "http://192.168.1.7:80", False),
         ("192.168.1.7:80", "http://192.168.1.7", True),
         ("192.168.1.7", "http://192.168.1.7:8080", False),
         ("192.168.1.7:3903", "http://192.168.1.7:80", False),
     ],
 )
-def test_the_default_port_may_be_spelled_out(host: str, origin: str, is_accepted: bool) -> None:
+def test_only_the_host_may_name_the_default_port(host: str, origin: str, is_accepted: bool) -> None:
     request = RequestOrigin("POST", host, origin, marked=True)
     assert (OriginCheck(["garage"]).rejection(request) is None) is is_accepted
 
