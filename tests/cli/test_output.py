@@ -90,9 +90,9 @@ def test_key_info(node: FakeNode, cli: Cli) -> None:
         Created:             2026-12-01 00:46:50.354 +01:00
         Validity:            EXPIRED
         Expiration:          2026-12-01 01:00:00 +01:00
-        Last used:           no use recorded
 
         Can create buckets:  true
+        Last used:           no use recorded
 
         ==== BUCKETS FOR THIS KEY ====
         Permissions  ID                Global aliases   Local aliases
