@@ -175,26 +175,16 @@ def names_key(bucket: Bucket, key_id: str) -> bool:
 
 def policy_document(text: str, policy: Policy) -> PolicyDocument:
     """Return the stored form of a policy."""
-    document = PolicyDocument(text=text, read=[], list=[])
+    allows = [statement for statement in policy.statements if not statement.deny]
+    keys = sorted({key_id for each in allows for key_id in each.key_ids})
+    document = PolicyDocument(text=text, keys=keys)
     if policy.has_variables:
         document["variables"] = True
-    if not all(map(is_plain_public, policy.statements)):
-        allows = [statement for statement in policy.statements if not statement.deny]
-        document["keys"] = sorted({key_id for each in allows for key_id in each.key_ids})
-        return document
-    for statement in policy.statements:
-        if actions.GET_OBJECT in statement.actions:
-            document["read"] += statement.objects.texts
-        if actions.LIST_BUCKET in statement.actions:
-            document["list"] += statement.conditions[0].values if statement.conditions else [None]
-        if actions.GET_LOCATION in statement.actions:
-            document["locate"] = True
     return document
 
 
 def is_plain_public(statement: Statement) -> bool:
-    """Return whether the statement only lets everyone read or list. A node below feature level 2
-    can enforce no other."""
+    """Return whether the statement only lets everyone read or list."""
     if (
         statement.deny
         or not statement.everyone

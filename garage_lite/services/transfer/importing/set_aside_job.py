@@ -22,6 +22,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.limits import MIB
 from garage_lite.core.model import tags
 from garage_lite.core.model.access.exposure import PublicRoute, public_routes
+from garage_lite.core.model.access.presets import stored_text
 from garage_lite.core.model.access.settings import ACL_ATTRIBUTE, PRIVATE, with_acl
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.file_dates import with_file_date
@@ -202,7 +203,7 @@ def _may_be_more_public(then: Bucket | None, now: Bucket) -> bool:
     if then is None:
         return True
     has_new_route = bool(routes.difference(public_routes(then, has_links=False)))
-    return has_new_route or now.policy.value != then.policy.value
+    return has_new_route or stored_text(now) != stored_text(then)
 
 
 class _Copies(FileDestination):

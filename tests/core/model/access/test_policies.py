@@ -83,22 +83,25 @@ def stored(*statements):
     return {k: v for k, v in policy_document(text, parse_policy(text)).items() if k != "text"}
 
 
-def test_older_nodes_get_the_whole_policy_or_no_grants():
-    below = LIST | {"Condition": {"StringLike": {"s3:prefix": "a/*"}}}
-    assert stored(READ, LIST, below) == {"read": ["a/*"], "list": [None, "a/*"]}
-    for other in (
-        READ | {"Effect": "Deny"},
-        READ | {"Action": "s3:Get*", "Resource": f"{ARN}/*"},
-        READ | {"Resource": f"{ARN}/*.jpeg"},
-        READ | {"Condition": {"Bool": {"aws:SecureTransport": True}}},
-        LIST | {"Condition": {"StringEquals": {"s3:prefix": "a*"}}},
-    ):
-        assert stored(READ, other) == {"read": [], "list": [], "keys": []}
+def test_the_stored_form_lists_the_keys_that_are_allowed():
+    assert stored(READ, LIST) == {"keys": []}
+    allowed, denied = ({"Principal": {"AWS": [key_id]}} for key_id in ("GK1", "GK2"))
+    assert stored(READ | allowed, READ | denied | {"Effect": "Deny"}) == {"keys": ["GK1"]}
+
+
+def test_both_stored_forms_of_a_public_policy_grant_the_same_and_converge():
+    text = json.dumps({"Statement": READ})
+    forms = ({"text": text, "read": ["a/*"], "list": []}, {"text": text, "keys": []})
+    old, new = (Bucket(BucketId(bytes(32)), 0, policy=Lww(1, form)) for form in forms)
+    for bucket in (Bucket.decode(each.id, each.encode()) for each in (old, new)):
+        for key, is_public in (("a/1", True), ("b/1", False)):
+            assert permits(bucket, "s3:GetObject", "-", key, {}.get, granted=False) is is_public
+    assert old.merge(new).encode() == new.merge(old).encode()
 
 
 def test_a_stored_policy_is_compiled_once_and_an_unreadable_one_denies():
     def bucket(text):
-        return Bucket(BucketId(bytes(32)), 0, policy=Lww(1, {"text": text, "read": [], "list": []}))
+        return Bucket(BucketId(bytes(32)), 0, policy=Lww(1, {"text": text, "keys": []}))
 
     text = json.dumps({"Statement": READ})
     assert policy_of(bucket(text)) is policy_of(bucket(text))

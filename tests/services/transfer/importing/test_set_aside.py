@@ -1,17 +1,21 @@
 """Tests the import of set-aside rows. set_aside.py explains how one node plays both groups."""
 
 import asyncio
+import json
 
 import pytest
 
+from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import Conflict, InvalidArgument, NotAllowedHere
-from garage_lite.core.model.buckets import Permission
+from garage_lite.core.ids import BucketId
+from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, object_prefix, timestamp_of
 from garage_lite.core.store.buckets import LocalAlias
 from garage_lite.core.text.coded import code_of
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.importing.service import Imports
+from garage_lite.services.transfer.importing.set_aside_job import _may_be_more_public
 from tests.release.dataset import SSE_C
 from tests.services.transfer.importing.folders import failures, importing_node  # noqa: F401
 from tests.services.transfer.importing.set_aside import (
@@ -197,6 +201,14 @@ async def test_no_file_becomes_public_by_a_change_of_the_other_group(site, chang
     assert ("diary" in await contents(site)) == (change is None)
     separate = [await contents(site, name) for name in private_buckets(site)]
     assert separate == ([] if change is None else [{"files/diary": b"secret"}])
+
+
+def test_another_stored_form_of_the_same_policy_is_no_change():
+    allow = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+    text = json.dumps({"Statement": [allow | {"Resource": "arn:aws:s3:::files/*"}]})
+    forms = ({"text": text, "read": ["*"], "list": []}, {"text": text, "keys": []})
+    then, now = (Bucket(BucketId(bytes(32)), 0, policy=Lww(1, form)) for form in forms)
+    assert not _may_be_more_public(then, now)
 
 
 async def test_nothing_more_goes_to_the_private_bucket_once_it_is_public(site):
