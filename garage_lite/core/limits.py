@@ -171,7 +171,7 @@ ACCOUNT_LINKS_MAX: Final = 250
 SHARE_LINK_BYTES_MAX: Final = 44 * KIB
 """The share links in one setting. The rest of it is kept for revocations."""
 SHARE_LINK_PAGES: Final = 8
-"""The settings that one node may fill with links in the extended form."""
+"""The settings that one node may fill with links."""
 SHARE_LINK_SECONDS_MAX: Final = 3650 * 86_400
 UPLOAD_LINK_FILES_MAX: Final = 10_000
 """A limit on bytes alone would admit any number of empty files."""
