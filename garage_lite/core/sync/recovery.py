@@ -6,10 +6,10 @@ merging those of n - W + 1 other replicas that lost nothing, because every write
 that set. The recovery also ends when it has merged all other replicas that have not been given up,
 since no further copy exists.
 
-A store is *stale* if it was restored from an older state, or if an older release has collected
-tombstones without it (missed_collections.py). It may contain deleted rows for which no tombstone
-remains. To keep them from spreading, a stale shard is hidden from all peers, and is emptied as soon
-as enough other replicas are intact.
+A store is *stale* if it was restored from an older state, or if its peers have records of a
+tombstone collection that it missed (missed_collections.py). It may contain deleted rows for which
+no tombstone remains. To keep them from spreading, a stale shard is hidden from all peers, and is
+emptied as soon as enough other replicas are intact.
 """
 
 from __future__ import annotations
@@ -63,16 +63,18 @@ class RecoveryProgress:
         shards = [
             [[int(p.group), p.partition] for p in sorted(of)] for of in (self.cleaned, self.done)
         ]
+        # 0.6.0 rejects a further field, so the reason's code is read but not written yet.
         return encode(TAG, [recognizable(self.reason), self.stale, *shards])
 
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> RecoveryProgress:
-        reason, stale, *shards = decode(data, TAG)
+        reason, stale, cleaned_shards, done_shards, *more = decode(data, TAG)
         cleaned, done = (
-            frozenset(Shard(TableGroup(group), at) for group, at in of) for of in shards
+            frozenset(Shard(TableGroup(group), at) for group, at in shards)
+            for shards in (cleaned_shards, done_shards)
         )
-        return cls(received(reason), stale, cleaned, done)
+        return cls(received(reason, more[0] if more else None), stale, cleaned, done)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +88,7 @@ class Incarnation:
     last_seen_ms: int
     """When the peer was last heard from."""
     missed_gc: bool = False
-    """Whether a release up to 0.3.0 has collected tombstones without the peer."""
+    """Whether tombstones were collected without the peer. Only records of 0.3.0 or older say so."""
 
     def is_continued_by(self, store: bytes, sequence: int) -> bool:
         """Return whether a store with this id and sequence can be a later state of the remembered

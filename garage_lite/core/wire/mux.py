@@ -40,7 +40,6 @@ from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer
 from garage_lite.core.text.coded import code_json, restored, shortened
-from garage_lite.core.text.released import received
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WireDamaged
 
 PROTOCOL: Final = b"garage-lite rpc 1"
@@ -130,7 +129,7 @@ class PeerFailed(NodeError):
     """The called side answered with an error: its `code` and HTTP-like `status` (0: none)."""
 
     def __init__(self, code: str, message: str, status: int = 0) -> None:
-        super().__init__(received(message))
+        super().__init__(message)
         self.code = code
         self.status = status
 
@@ -370,8 +369,8 @@ def unpack_payload(message: Buffer) -> Any:
 
 
 def pack_error(code: str, message: str, status: int = 0) -> bytes:
-    """Encode an error, truncated to fit in one chunk. Releases up to 0.3.0 ignore the message's
-    code."""
+    """Encode an error, truncated to fit in one chunk. The message's code is left out if it is too
+    large."""
     fields = [code[:64], message[:1000], status]
     packed = pack_payload([*fields, code_json(shortened(message, 1000))])
     return packed if len(packed) <= CHUNK_BYTES_MAX else pack_payload(fields)

@@ -2,11 +2,12 @@
 
 import pytest
 
+from garage_lite.core.codec import encode
 from garage_lite.core.errors import STORAGE_LIMIT_REACHED
 from garage_lite.core.sync.recovery import RecoveryProgress
 from garage_lite.core.text.coded import code_json, code_of, coded, value_of, with_code
 from garage_lite.core.text.released import received, recognizable
-from garage_lite.core.wire.mux import CHUNK_BYTES_MAX, pack_error, pack_payload, unpack_error
+from garage_lite.core.wire.mux import CHUNK_BYTES_MAX, pack_error, unpack_error
 
 
 @pytest.mark.parametrize(
@@ -16,13 +17,12 @@ from garage_lite.core.wire.mux import CHUNK_BYTES_MAX, pack_error, pack_payload,
         ("its metadata is new or out of date, according to node 1", "recovery.out_of_date"),
         ("Connect and mount it, or pass --force to start a new backup.", "backup.needs_force"),
         ("storage limit reached: node a may store at most 1 GB. Wait.", STORAGE_LIMIT_REACHED),
-        ("the request has unknown fields: poll", "request.unknown_fields"),
         ("The same content was already here, and keeps its own time.", "import.same_content"),
         ("The node is shutting down.", None),
     ],
 )
-def test_a_sentence_of_an_older_peer_gets_its_code(text, code):
-    message = unpack_error(pack_payload(["Error", text, 503])).message
+def test_a_sentence_that_a_release_stored_gets_its_code(text, code):
+    message = received(text)
     assert (message, code_of(message)) == (text, code)
     assert recognizable(message) == text
 
@@ -41,10 +41,15 @@ def test_a_reworded_reason_of_a_recovery_is_known_after_a_restart(code):
     assert code_of(RecoveryProgress.decode(stored).reason) == code
 
 
+def test_a_recovery_that_was_stored_with_its_code_is_read():
+    code = {"messageCode": "recovery.out_of_date", "values": {}}
+    progress = RecoveryProgress.decode(encode(1, ["Any words", True, [], [], code]))
+    assert (progress.reason, code_of(progress.reason)) == ("Any words", "recovery.out_of_date")
+
+
 def test_a_reworded_error_keeps_its_code_between_nodes():
     sent = coded("job.failed", "Any words: {why}", why=with_code("More", STORAGE_LIMIT_REACHED))
     assert code_json(unpack_error(pack_error("DiskFull", sent)).message) == code_json(sent)
-    assert code_of(received("".join(recognizable(sent.values["why"])))) == STORAGE_LIMIT_REACHED
 
 
 def test_a_code_that_does_not_fit_is_left_out():

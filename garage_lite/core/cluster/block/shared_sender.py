@@ -377,13 +377,6 @@ def _resolve_if_decided(request: _Quorums) -> None:
 
 
 def _read_answers(sent: Any, count: int) -> list[Answer]:
-    answers = []
-    for one in sent if isinstance(sent, list) else ():
-        match one:
-            case [None, int() | None as clock, *_]:
-                answers.append(Answer(None, clock))
-            case [[str() as code, str() as message, *_], int() | None as clock, *_]:
-                answers.append(Answer((code, message), clock))
-    if len(answers) != count or len(sent) != count:
+    if not isinstance(sent, list) or len(sent) != count:
         raise StorageFailed("a peer sent a malformed response to a write")
-    return answers
+    return [Answer.unpack(one) for one in sent]

@@ -1,12 +1,12 @@
 """The replica's side of a message that stores the blocks of several objects of one block each.
 
-    block/put/many  [layout version, [item, ...], content | nil, timed?], and a stream if nil
+    block/put/many  [layout version, [item, ...], content | nil, is timed], and a stream if nil
                     -> [[error | nil, newest clock value | nil], ...], one per item; if timed,
                     within a response as for block/put
 
     item = [block, [compressed, uncompressed size, stored size] | nil, references, rows,
             object prefix | nil]
-    error = [code, message]
+    error = [code, message, the message's code | nil]
 
 The content is the concatenation of the blocks in stored form. For references and rows, see
 service.py. An item has a block and references if the replica owns that block, and rows if it stores
@@ -38,11 +38,13 @@ from garage_lite.core.cluster.block.service import (
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.table.messages import object_key
 from garage_lite.core.errors import (
+    STORAGE_LIMIT_REACHED,
     BlockCorrupt,
     DamagedRow,
     DiskFull,
     InvalidArgument,
     NodeError,
+    StorageFailed,
 )
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES_MAX, SHARED_PUTS_MAX
@@ -51,10 +53,12 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import newest_row
-from garage_lite.core.text.released import recognizable
+from garage_lite.core.text.coded import code_json, code_of, restored, with_code
 
 _MALFORMED: Final = "a peer sent a malformed block message"
 _OF_ONE_ITEM: Final = (BlockCorrupt, DamagedRow, DiskFull)
+_LIMIT_WORDS: Final = "storage limit reached: node"
+"""0.6.0 neither sends nor reads the message's code, and knows a storage limit by these words."""
 
 
 class Item(NamedTuple):
@@ -77,6 +81,27 @@ class Answer(NamedTuple):
 
     error: tuple[str, str] | None
     newest_clock: int | None
+
+    def pack(self) -> list[Any]:
+        if self.error is None:
+            return [None, self.newest_clock]
+        code, message = self.error
+        lacks_words = code_of(message) == STORAGE_LIMIT_REACHED and _LIMIT_WORDS not in message
+        text = f"{_LIMIT_WORDS} ({message})" if lacks_words else message
+        return [[code, text, code_json(message)], self.newest_clock]
+
+    @classmethod
+    def unpack(cls, sent: Any) -> Answer:
+        """Raises StorageFailed."""
+        match sent:
+            case [None, int() | None as clock, *_]:
+                return cls(None, clock)
+            case [[str() as code, str() as text, message_code, *_], int() | None as clock, *_]:
+                return cls((code, restored(text, message_code)), clock)
+            case [[str() as code, str() as text], int() | None as clock, *_]:  # from 0.6.0
+                message = with_code(text, STORAGE_LIMIT_REACHED) if _LIMIT_WORDS in text else text
+                return cls((code, message), clock)
+        raise StorageFailed("a peer sent a malformed response to a write")
 
 
 class _Form(NamedTuple):
@@ -107,7 +132,7 @@ class SharedService:
             await self._service.keep_together(puts, verify=verify)
         except NodeError as error:
             if len(puts) == 1 or not isinstance(error, _OF_ONE_ITEM):
-                return [(type(error).__name__, recognizable(error.message))] * len(puts)
+                return [(type(error).__name__, error.message)] * len(puts)
         else:
             return [None] * len(puts)
         return [(await self._keep([put], verify))[0] for put in puts]
@@ -127,9 +152,13 @@ class SharedService:
 
     async def on_put(self, request: RpcRequest) -> list[Any]:
         match request.payload:
-            case [int() as version, list() as sent, bytes() | None as content, *more] if (
-                0 < len(sent) <= SHARED_PUTS_MAX
-            ):
+            case [
+                int() as version,
+                list() as sent,
+                bytes() | None as content,
+                bool() as is_timed,
+                *_,
+            ] if 0 < len(sent) <= SHARED_PUTS_MAX:
                 announced = [_read_item(each) for each in sent]
             case _:
                 raise InvalidArgument(_MALFORMED)
@@ -150,8 +179,7 @@ class SharedService:
             items = list(_with_content(announced, pieces))
             self._layout.refuse_stale(request.peer, version)
             read_at = asyncio.get_running_loop().time()
-            answers = await self.keep(items, verify=True)
-        is_timed = more[:1] == [True]
+            answers = [answer.pack() for answer in await self.keep(items, verify=True)]
         return self._service.timed_response(answers, request, read_at) if is_timed else answers
 
 
