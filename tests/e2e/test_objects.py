@@ -127,19 +127,15 @@ def test_a_folder_as_one_archive(client: Client) -> None:
 def test_a_link_opens_one_object_for_anybody(client: Client, node: ConsoleNode) -> None:
     at, key = client.bucket("links"), {"key": "a b/é+&?.txt"}
     client.call("PUT", f"{at}/content", b"shared", **key)
-    wanted = {"seconds": 60}
-    assert client.ask("POST", f"{at}/share", wanted, **key) is None, "no key may read it"
-    access = client.ask("POST", "/v2/CreateKey", {"name": "links"})["accessKeyId"]
-    rights = {"bucketId": at.rpartition("/")[2], "accessKeyId": access}
-    client.ask("POST", "/v2/AllowBucketKey", {**rights, "permissions": {"read": True}})
-    link = client.ask("POST", f"{at}/share", wanted, **key)
-    assert link["url"].startswith(f"http://garage.local:{node.s3_port}/links/")
+    keys = client.ask("GET", "/v2/ListKeys")
+    link = client.ask("POST", f"{at}/links", {"seconds": 60}, **key)
+    assert link["url"].startswith(f"http://garage.local:{node.s3_port}/_s/")
     url = urllib.request.Request(link["url"].replace("garage.local", "127.0.0.1", 1))
     url.add_header("Host", f"garage.local:{node.s3_port}")
     with urllib.request.urlopen(url, timeout=30) as answer:
         assert answer.read() == b"shared"
-        assert answer.headers["Content-Disposition"] == "attachment"
-    assert link["key"] == "links"
+        assert answer.headers["Content-Disposition"].startswith("attachment")
+    assert client.ask("GET", "/v2/ListKeys") == keys
 
 
 def test_refusals_say_why(client: Client) -> None:

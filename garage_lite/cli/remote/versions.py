@@ -40,13 +40,12 @@ async def versioning(context: Context, api: Api) -> None:
     total = None
     if "versioning" in bucket and not is_change:
         total = await _usage(api, bucket["id"])
+        bin_size = format_size(total["deletedBytes"])
         rows += [
             ("Old versions:", f"{total['oldVersions']} ({format_size(total['oldBytes'])})"),
             ("Delete markers:", str(total["deleteMarkers"])),
+            ("In the bin:", f"{total['deletedFiles']} of the old versions ({bin_size})"),
         ]
-        if "deletedFiles" in total:
-            size = format_size(total["deletedBytes"])
-            rows.append(("In the bin:", f"{total['deletedFiles']} of the old versions ({size})"))
     context.json.show({"bucket": bucket, "usage": total})
     print_table(rows)
 

@@ -21,7 +21,7 @@ NODE: Final = "/:node"
 
 _ACCESS_KEY: Final = "writer"
 _OTHER_AUTHOR: Final = "author"
-"""This is an attribute of its own, because older releases take every `writer` for an access key."""
+"""An author that is not an access key. A stored `writer` is always the id of a key."""
 
 
 class Period(NamedTuple):

@@ -1,6 +1,6 @@
 """Records under which paths a renamed version has been, so that a restore can put it back. Pure.
 
-Releases up to 0.5.0 store and read only digests of the paths, so a rename writes both forms.
+A rename records each path and its digest. Releases up to 0.5.0 stored only the digests.
 This module also decodes the other attributes in which a rename stores a list of fields.
 """
 

@@ -1,7 +1,7 @@
 """Decides when deleted and replaced files raise an alert, and what a backup keeps for it. Pure.
 
 Every node derives the same alerts from the bursts that nobody has answered (core/model/changes/).
-Version 0.5.0 does so too, so these steps must not change in a cluster that has such a node:
+Nodes of two releases run side by side during an update, and must agree on these steps:
 
 1. Bursts of one author in one bucket that have only short pauses between them form a run.
 2. An alert begins when the runs of 24 hours reach a threshold. It takes in later runs for as long

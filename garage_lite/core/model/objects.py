@@ -46,7 +46,7 @@ REDIRECT_LOCATION_HEADER: Final = "x-amz-website-redirect-location"
 """The stored header that makes an object redirect website visitors."""
 STORAGE_CLASS_HEADER: Final = "x-amz-storage-class"
 """The stored header that holds the storage class, unless that is STANDARD. The class is only a
-label, since all objects are stored alike. An older node returns it like any stored header."""
+label, since all objects are stored alike."""
 MOVED: Final = "moved"
 """The attribute of a delete marker whose object was moved to another name: True, or the dates of
 that version and of its last rename before."""
@@ -54,7 +54,7 @@ MOVED_VERSION: Final = "moved-version"
 """A further attribute of such a delete marker: the ETag and the author of the moved version."""
 DELETED_BY_JOB: Final = "job"
 """The attribute of a delete marker that holds the creation time of the job that wrote it. It only
-groups the rows of the bin (core/store/versions/deletions.py), so an older node may ignore it."""
+groups the rows of the bin (core/store/versions/deletions.py)."""
 IMPORTED: Final = "imported"
 """The attribute of an imported version. Its value identifies the source bucket."""
 RENAMED_FROM: Final = "renamed"

@@ -6,7 +6,7 @@ while without the clock going back, which gives the owner time to notice. Each g
 so a node that is rarely on still advances.
 
 A restore may bring back rules that the owner had changed. It is stored as a gap before which no day
-is trusted, so it has the same wait, also in releases that know only gaps.
+is trusted, so it has the same wait.
 
     row = [1, [[first day, last day, running time at which they are trusted (ms)], ...]]
 """

@@ -1,7 +1,6 @@
 """Applies the rules of core/model/host_names.py to the catalog, with the names of all nodes.
 
 A node of a cluster records its names in the setting `hosts:NODE`, as the fields of `NodeHosts`.
-Releases without these rules store that setting and ignore it.
 """
 
 from __future__ import annotations

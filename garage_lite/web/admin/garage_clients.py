@@ -2,7 +2,7 @@
 
 Garage ignores unknown fields, and some clients send their whole form. So on Garage's own
 operations, an HTTP request loses such fields before it is validated. Requests from commands and
-other nodes keep them, because a newer sender relies on the refusal to notice an older node.
+other nodes keep them, so that a field of a newer release is refused and not ignored.
 
 Such a request also loses the empty values that clients send for what they don't set. Forms send ""
 for a cleared field, and Go programs send zero values. Nothing is removed whose absence would widen

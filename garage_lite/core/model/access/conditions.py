@@ -81,7 +81,7 @@ REQUEST_KEYS: Final[dict[str, tuple[Kind, ...]]] = {
     **dict.fromkeys([SIGNATURE_VERSION, AUTH_TYPE, PAYLOAD_HASH, PRINCIPAL_TYPE], (Kind.STRING,)),
     **dict.fromkeys([IF_MATCH, IF_NONE_MATCH, OWNERSHIP], (Kind.STRING,)),
 }
-"""Keys for how a request was signed and sent. Nodes below feature level 3 do not know them."""
+"""Keys for how a request was signed and sent."""
 _STRING_KEYS: Final = (
     *("aws:referer", "aws:useragent", "aws:userid", "aws:username", "s3:versionid", "s3:delimiter"),
     *(PREFIX, COPY_SOURCE, REQUEST_TAG_KEYS, EXISTING_TAG, REQUEST_TAG, *UPLOAD_HEADER_KEYS),

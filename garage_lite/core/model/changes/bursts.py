@@ -25,7 +25,7 @@ def fingerprint(etag: bytes) -> int:
 
 
 class Burst(NamedTuple):
-    """The fields are stored in this order. Version 0.5.0 knows those up to `by_name`."""
+    """The fields are stored in this order. Version 0.5.0 stored those up to `by_name`."""
 
     bucket: str
     """Its id in hexadecimal."""

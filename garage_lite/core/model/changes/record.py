@@ -10,7 +10,7 @@
         earlier     [[bucket, by, since, until]]  when the forgotten bursts took place
 
 Only that node writes its setting, so no change is lost. It may name the bursts of any node, for as
-long as some setting has them. Version 0.5.0 reads and writes only `bursts` and `answered`.
+long as some setting has them. A setting of version 0.5.0 has only `bursts` and `answered`.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ class Rule(TypedDict):
     prefix: str
     suffix: str
     minio: NotRequired[bool]
-    """Whether events are sent in MinIO's form. A rule from before feature level 3 lacks this
+    """Whether events are sent in MinIO's form. A stored rule that lacks this keeps AWS's form
     whatever its ARN, so that an update does not change what its receiver gets."""
 
 
@@ -97,10 +97,6 @@ def is_minio_arn(arn: str) -> bool:
 def with_form(rule: Rule) -> Rule:
     """Return a new rule with the message form that its ARN asks for."""
     return {**rule, "minio": True} if is_minio_arn(rule["arn"]) else rule
-
-
-def has_minio_extensions(rule: Rule) -> bool:
-    return "minio" in rule or not READS.isdisjoint(_selected(rule))
 
 
 def _selected(rule: Rule) -> set[EventName]:

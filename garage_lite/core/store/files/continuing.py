@@ -11,7 +11,7 @@ name had no other files, and one for each grant and folder link of such a folder
 Jobs in one place exclude each other, so what was renamed into the new folder before that timestamp
 came from the old one. Any node writes this setting. If such a note is lost, the user is only asked.
 
-The same setting has the notes of core/workers/folders/notes.py, where version 0.4.0 expects them.
+The same setting has the notes of core/workers/folders/notes.py.
 """
 
 from __future__ import annotations
@@ -38,8 +38,7 @@ PREVIEW_VERSIONS: Final = 5000
 """The versions that a request looks at. A job looks at all of them before it moves a file."""
 _PAGE_VERSIONS: Final = 500
 _OVERFLOWED: Final = "overflowed"
-"""The name of the entry that `StoppedRenames.has_overflowed` reads. It has the form of a note, so
-that older nodes keep it."""
+"""The name of the entry that `StoppedRenames.has_overflowed` reads. It has the form of a note."""
 
 
 class Note(NamedTuple):

@@ -87,8 +87,7 @@ class PrivateSpace(TypedDict):
     globalAlias: str
     """Name of the bucket."""
     permanentDelete: NotRequired[bool | None]
-    """With false, write does not include deleting versions permanently. That needs feature level
-    4."""
+    """With false, write does not include deleting versions permanently."""
 
 
 class UpdateAccountRequest(TypedDict):
@@ -162,8 +161,7 @@ class AllowBucketAccountRequest(TypedDict):
     access: NotRequired[str | None]
     """read (the default), write or owner."""
     permanentDelete: NotRequired[bool | None]
-    """With false, write does not include deleting versions permanently. That needs feature level
-    4."""
+    """With false, write does not include deleting versions permanently."""
     exact: NotRequired[bool | None]
     """Take `folder`, which then ends with a slash, as it is."""
 

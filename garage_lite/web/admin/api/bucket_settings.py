@@ -173,10 +173,10 @@ class BucketVersionUsage(TypedDict):
     """Their total size"""
     deleteMarkers: Count
     """Delete markers"""
-    deletedFiles: NotRequired[Count]
-    """The files in the bin. Their last versions are among `oldVersions`. Since version 0.4.0"""
-    deletedBytes: NotRequired[Count]
-    """The total size of those versions. Since version 0.4.0"""
+    deletedFiles: Count
+    """The files in the bin. Their last versions are among `oldVersions`"""
+    deletedBytes: Count
+    """The total size of those versions"""
     next: str | None
     """The value of `after` for the next request, or null at the end of the bucket"""
 

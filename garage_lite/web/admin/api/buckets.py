@@ -216,7 +216,7 @@ class ApiBucketKeyPerm(TypedDict, total=False):
     """Change the bucket's settings and delete the bucket"""
     permanentDelete: bool
     """Garage Lite: goes with write, and is true if absent. With false, writing does not include
-    deleting versions permanently. That needs feature level 4."""
+    deleting versions permanently."""
 
 
 class GetBucketInfoKey(TypedDict):

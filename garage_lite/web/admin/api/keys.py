@@ -240,11 +240,9 @@ class KeyLastUse(TypedDict):
     """What the nodes have recorded about the use of a key."""
 
     lastUse: KeyUse | None
-    """Null if no use is recorded. Earlier releases recorded none, and a node's record is lost with
-    its metadata."""
+    """Null if no use is recorded. A node's record is lost with its metadata."""
     unansweredNodes: list[str]
-    """IDs of the nodes that are down or run an earlier release. The key may have been used later
-    through one of them."""
+    """IDs of the nodes that did not answer. The key may have been used later through them."""
 
 
 class DeleteKeyParameters(TypedDict):

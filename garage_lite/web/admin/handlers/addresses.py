@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 PROXY_SETTING: Final = "public-endpoint"
 _VPN_SETTING: Final = "public-endpoint-vpn"
-"""Repeats the address if it is a VPN's. It so lapses when an older node changes the address."""
+"""Repeats the address if it is a VPN's. It counts only while the two are equal."""
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 

@@ -91,8 +91,7 @@ async def empty(ctx: RequestContext) -> web.StreamResponse:
 async def abort_old_uploads(ctx: RequestContext) -> web.StreamResponse:
     """Abort the uploads for which nothing had arrived for seven days at the confirmation.
 
-    The rights, `password`, `after` and `start` are as for `empty`. This is a route of its own,
-    because an older node would ignore a field and empty the bin.
+    The rights, `password`, `after` and `start` are as for `empty`.
     """
     bucket, fields = await _confirmed_request(ctx)
     after = str(fields.get("after") or old_uploads.start_cursor(ctx.node.admin))

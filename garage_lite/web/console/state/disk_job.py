@@ -148,7 +148,7 @@ class DiskJob:
         return asdict(self) | derived | {"failure_code": code_json(self.failure)}
 
     def pack(self) -> dict[str, Any]:
-        """Return the stored form. Version 0.3.0 reads the code of the failure from this key."""
+        """Return the stored form, which has the code of the failure under a key of its own."""
         return {**pack(self), "failure_code": code_json(self.failure)}
 
     @classmethod

@@ -68,7 +68,7 @@ class SetupPlan:
     zone: str
     """The node's physical location. Replicas are spread across zones."""
     tags: tuple[str, ...] = ()
-    """The node's name, and its position on the map as `geo:<latitude>,<longitude>`."""
+    """The node's name, if it has one."""
     join: str = ""
     """The invitation of the cluster to join, or "" for a new cluster."""
     kit: RecoveryKit | None = None

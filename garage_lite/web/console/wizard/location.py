@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from html import escape
 from typing import Final
 
@@ -20,7 +19,6 @@ from garage_lite.web.console.wizard import old_disk, storage
 from garage_lite.web.console.wizard.steps import step, step_page
 
 NAME_LENGTH_MAX: Final = 60
-_COORDINATES: Final = re.compile(r"-?\d{1,3}(\.\d{1,4})?,-?\d{1,3}(\.\d{1,4})?")
 
 
 @step("place")
@@ -34,13 +32,11 @@ async def start_node(ctx: RequestContext) -> web.StreamResponse:
     fields = await ctx.form()
     name = " ".join(fields.get("name", "").split())[:NAME_LENGTH_MAX]
     zone = " ".join(fields.get("zone", "").split())[:NAME_LENGTH_MAX]
-    spot = fields.get("spot", "")  # The form of earlier versions had a map.
-    spot = spot if _COORDINATES.fullmatch(spot) else ""
     await ctx.progress.save_drafts(name=name, zone=zone, offline=fields.get("offline", ""))
     if not zone:
         return _page(ctx, ctx.progress.drafts, wrong_zone=ctx.t("place.no_zone"))
     drafts = ctx.progress.drafts
-    tags = tuple(tag for tag in (name, f"geo:{spot}" if spot else "") if tag)
+    tags = (name,) if name else ()
     plan = SetupPlan(
         drafts["path"],
         int(drafts["capacity"]),

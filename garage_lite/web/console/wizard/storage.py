@@ -5,8 +5,7 @@ whole disks (disks.py), on which that service creates such a directory. The rank
 decide for every page that preselects a data disk, and for pairing.
 
 By default, the form then starts a node of its own. It leads to the steps for a cluster if the user
-ticks the field `more`, if the disk already holds a node, or if it lacks the field `alone`, as the
-form of earlier versions does.
+ticks the field `more`, if the disk already holds a node, or if it lacks the field `alone`.
 """
 
 from __future__ import annotations

@@ -4,10 +4,9 @@
     /_s/TOKEN/NAME               a page for a browser, and the file itself for a program
     /_s/_pdf/ID/MAC/NAME         a PDF for the browser's viewer
 
-The console hands out the second form for a photo, a video or a PDF. Every release ignores what
-follows a token, so an older node still serves it. NAME is not compared with anything, and so the
-address survives a rename. It is a path and not a query, because `wget` and `curl -OJ` name the
-download after it: neither reads `filename*` by default.
+The console hands out the second form for a photo, a video or a PDF. NAME is not compared with
+anything, and so the address survives a rename. It is a path and not a query, because `wget` and
+`curl -OJ` name the download after it: neither reads `filename*` by default.
 
 A PDF's scripts can read the address from which it was loaded. The third form therefore has neither
 the token nor a password's proof. Its MAC opens that PDF and nothing else, until the link ends.

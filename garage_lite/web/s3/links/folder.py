@@ -3,7 +3,7 @@
 `?thumbnail=PATH` and `?file=PATH&content=ID` serve the grid and the viewer (download.py).
 
 `&past=NAME` continues a listing in the console's order. `&after=NAME` continues one in key order,
-which older releases used, and which a folder keeps if it is too large to sort.
+which a folder keeps if it is too large to sort.
 
 A path is appended to the link's folder as it is. `..` has no meaning in a key, so no path leaves
 the folder. A file that the link may not deliver is treated as if it did not exist.

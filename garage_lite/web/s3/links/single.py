@@ -52,7 +52,7 @@ def _wants_page(visit: Visit, file: File) -> bool:
     # Some libraries accept HTML too, but not XHTML. A browser that sends a range is resuming.
     is_browser = "application/xhtml+xml" in (request.header("accept") or "")
     is_opening = is_browser and request.header("range") is None
-    # Releases since 0.3.0 have shown these on a page, so their addresses need no name for that.
+    # People hold links to photos and videos that have no name, and these open a page too.
     had_page = shown_type(base_name(visit.link.key), file.version.size) is not None
     return is_opening and (had_page or addresses.asks_for_page(request.key))
 
