@@ -105,6 +105,13 @@ COMMANDS: Final = (
         run="remote.membership:delete_set_aside",
     ),
     command(
+        "node give-up-copy",
+        "Let a node retire although it can't keep a copy of its files meanwhile",
+        YES,
+        ON_NODE,
+        run="remote.membership:give_up_copy",
+    ),
+    command(
         "node limit",
         "Show or set a node's storage limit",
         ALL_NODES,

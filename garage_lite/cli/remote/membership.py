@@ -1,11 +1,11 @@
-"""The commands for a removed node: `node membership`, `go-on-alone`, `join-again` and
-`delete-set-aside`."""
+"""The commands for a removed node: `node membership`, `go-on-alone`, `join-again`,
+`delete-set-aside` and `give-up-copy`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from garage_lite.cli.shell.context import Api, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
@@ -100,3 +100,16 @@ async def delete_set_aside(context: Context, api: Api) -> None:
     )
     await api.call(ops.DeleteSetAsideRows({"name": context.values["name"]}))
     print("The rows are deleted. The blocks that only they needed are freed in the background.")
+
+
+async def give_up_copy(context: Context, api: Api) -> None:
+    context.require_yes(
+        "If the node that takes over fails before it has every file, the files are lost. Add --yes"
+        " to confirm."
+    )
+    done = await api.on_nodes(ops.GiveUpRetirementCopy(), False, node=context.values["node"])
+    if done["error"]:
+        raise CommandFailed(next(iter(done["error"].values())))
+    print(
+        "The node goes on retiring. Keep it on until `garage-lite layout history` says otherwise."
+    )

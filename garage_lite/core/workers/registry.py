@@ -194,6 +194,7 @@ class Workers:
         self.runner.add(RefCheckWorker(store, layout, blocks.sender), paused_while=in_doubt)
         self.sync = AntiEntropyWorker(sync)
         self.runner.add(self.sync)
+        self.retirement.on_wait_ended = self.sync.sync_all_now
         store.files.space.on_limit_refusal = self.sync.note_refused_write
         cascades = CascadeWorker(
             tables, store.leases, store.clock, sync.cluster.shortest_round_trip

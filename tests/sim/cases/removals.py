@@ -2,6 +2,7 @@
 
 import asyncio
 
+from garage_lite.core.errors import StorageFailed
 from garage_lite.core.model.rowkeys import Table
 from tests.sim.cases.scripted import ABSENT
 from tests.sim.harness.blocks import stored_blocks
@@ -16,6 +17,7 @@ from tests.support.objects import get_or_none, put
 OLD, NEW = b"old" * 3000, b"new" * 3000
 FILES = {"kept": OLD, "deleted": None, "replaced": NEW}
 """What the cluster holds after `store` and `go_on`."""
+MANY = {f"file {n}": bytes([n]) * 9000 for n in range(12)}
 
 
 def play(drive, copies=3, mode="consistent"):
@@ -47,6 +49,31 @@ async def store(run):
     await asyncio.sleep(5)
 
 
+async def store_many_and_withhold_half(run):
+    """Store MANY on node 0. Return their blocks, and the set of those that node 1 refuses."""
+    old, new = run.cluster.nodes[:2]
+    for key, content in MANY.items():
+        await old.run(put, run.bucket, key, content)
+    blocks = sorted(stored_blocks(old))
+    withheld = set(blocks[len(blocks) // 2 :])
+    begin_write = new.running.workers.store.files.begin_write
+
+    def begin_selective_write():
+        write = begin_write()
+        add_stored = write.add_stored
+
+        async def add(given, **options):
+            if any(block.hex() in withheld for block, _ in given):
+                raise StorageFailed("the test withholds this block")
+            return await add_stored(given, **options)
+
+        write.add_stored = add
+        return write
+
+    new.running.workers.store.files.begin_write = begin_selective_write
+    return set(blocks), withheld
+
+
 async def go_on(run):
     """Delete two files, and use one name again when their tombstones are gone."""
     a = run.cluster.nodes[0]
@@ -69,6 +96,11 @@ async def replace_offline_node(run):
     await change(run, (0, 1, 3))
     await skip(run, 0, allow=False)
     await run.cluster.until(lambda: history(run.cluster.nodes[0]).floor == 2)
+
+
+async def membership(operator, number):
+    found = await operator.ask(number, "GetNodeMembership")
+    return found["state"], len(found["setAside"])
 
 
 async def troubles(operator, number):

@@ -1,23 +1,25 @@
 """A node dies while it takes over from a retiring one."""
 
 import asyncio
-import errno
 
 import pytest
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.errors import StorageFailed, Unavailable
+from garage_lite.core.errors import Unavailable
 from garage_lite.web.admin.protocol.errors import AdminError
 from tests.sim.cases.removals import (
     FILES,
+    MANY,
     NEW,
     OLD,
     history,
+    membership,
     objects,
     play,
     slowed,
     store,
+    store_many_and_withhold_half,
     troubles,
 )
 from tests.sim.harness.blocks import stored_blocks
@@ -92,43 +94,16 @@ def test_a_retiring_box_is_no_replacement_while_the_others_suffice():
 
 # --- after the layout change has ended
 
-MANY = {f"file {n}": bytes([n]) * 9000 for n in range(12)}
 
-
-async def retire_until_some_blocks_have_moved(run, before_the_change=None):
+async def retire_until_some_blocks_have_moved(run):
     """Move the only role to node 1. Return the blocks that it refuses to store."""
     old, new = run.cluster.nodes[:2]
-    for key, content in MANY.items():
-        await old.run(put, run.bucket, key, content)
-    blocks = sorted(stored_blocks(old))
-    withheld = set(blocks[len(blocks) // 2 :])
-    begin_write = new.running.workers.store.files.begin_write
-
-    def begin_selective_write():
-        write = begin_write()
-        add_stored = write.add_stored
-
-        async def add(given, **options):
-            if any(block.hex() in withheld for block, _ in given):
-                raise StorageFailed("the test withholds this block")
-            return await add_stored(given, **options)
-
-        write.add_stored = add
-        return write
-
-    new.running.workers.store.files.begin_write = begin_selective_write
-    if before_the_change is not None:
-        before_the_change()
+    blocks, withheld = await store_many_and_withhold_half(run)
     await change(run, (1,))
     await run.cluster.until(lambda: history(old).floor == 2)
     await fast_forward(1500)
-    assert set(stored_blocks(new)) == set(blocks) - withheld
+    assert set(stored_blocks(new)) == blocks - withheld
     return withheld
-
-
-async def membership(operator, number):
-    found = await operator.ask(number, "GetNodeMembership")
-    return found["state"], len(found["setAside"])
 
 
 @pytest.mark.parametrize("way", ["go on alone", "a role", "a role for a third box"])
@@ -212,23 +187,6 @@ def test_a_box_is_not_called_empty_because_it_was_before_it_got_its_role():
         await acknowledged(run)
         assert second.id in history(first).current.roles
         assert second.running.workers.drain.empty is None
-
-    play(drive, copies=1)
-
-
-def test_a_box_without_room_for_the_copy_retires_all_the_same():
-    async def drive(run):
-        old = run.cluster.nodes[0]
-
-        def is_full(call, path):
-            return errno.ENOSPC * (call == "write" and "set-aside" in path)
-
-        withheld = await retire_until_some_blocks_have_moved(
-            run, lambda: old.files.fail_if(is_full)
-        )
-        withheld.clear()
-        await fast_forward(4500)
-        assert await membership(Operator(run), 0) == ("retired", 0)
 
     play(drive, copies=1)
 

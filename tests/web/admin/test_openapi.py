@@ -370,5 +370,7 @@ async def _node(answers: Answers, lone: Lone) -> None:
     await answers.here("AcknowledgeDisk", {"disk": disk.id})
     lone.context.services.add(VOLTAGE, AsyncMock(seconds_since_low=lambda: None))
     await answers.here("AcknowledgeUndervoltage")
+    lone.context.membership.retirement.give_up = AsyncMock()
+    await answers.here("GiveUpRetirementCopy")
     await answers.do("AnswerMassChange", {"id": await count_deletions(lone.context, "ab" * 32)})
     await answers.here("AcceptLosses", {"kinds": ["repaired"]})

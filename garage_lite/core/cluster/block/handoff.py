@@ -150,6 +150,18 @@ class BlockHandoff:
             and is_unreferenced(statuses[block], readers.nodes, readers.needed)
         ]
 
+    async def are_held(self, blocks: Sequence[BlockHash]) -> bool:
+        """Return whether each of these blocks is on all its owners in the newest layout version."""
+        lookup = self._layout.lookup
+        asked: dict[NodeId, list[BlockHash]] = defaultdict(list)
+        for block in blocks:
+            for node in lookup.write_sets(partition_of(block), data=True)[-1].nodes:
+                asked[node].append(block)
+        replies = await asyncio.gather(
+            *(self._request_statuses(*each, NEED_SECONDS, BACKGROUND) for each in asked.items())
+        )
+        return all(status is BlockStatus.HELD for reply in replies for status in reply)
+
     async def _request_status(self, node: NodeId, block: BlockHash) -> BlockStatus:
         return (await self._request_statuses(node, [block], NEED_SECONDS, BACKGROUND))[0]
 

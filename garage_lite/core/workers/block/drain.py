@@ -6,7 +6,8 @@ to be checked (orphan_refs.py), the node can be shut down.
 
 Blocks that set-aside rows need stay after their handoff. They do not count, or such a node would
 never finish retiring. The copy that a node keeps for the retirement itself does count, and is
-released here (core/workers/retirement.py).
+released here. This worker also runs the checks of a node that waits because it can't keep such a
+copy (core/workers/retirement.py).
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class DrainWatch:
     async def work(self) -> StepResult:
         if not self._layout.stores_nothing:
             self.empty = None
-            return IDLE
+            return IDLE if self._own_copy is None else await self._own_copy.try_to_end_wait()
         if self._own_copy is not None and self._own_copy.name is not None:
             self.empty = False
             if self._has_offered_all():

@@ -73,3 +73,7 @@ class DeleteSetAsideRowsRequest(TypedDict):
 
     name: str
     """Their name in GetNodeMembership."""
+
+
+LocalGiveUpRetirementCopyResponse = dict[str, object]
+"""The response of one node to GiveUpRetirementCopy."""

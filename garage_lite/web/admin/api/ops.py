@@ -290,6 +290,8 @@ JoinClusterAgain: Operation[membership.JoinClusterAgainRequest, None]
 """Garage Lite: make this node join its cluster again, and set its own rows aside"""
 DeleteSetAsideRows: Operation[membership.DeleteSetAsideRowsRequest, None]
 """Garage Lite: delete rows that this node has set aside, and the blocks that only they need"""
+GiveUpRetirementCopy: NodeOperation[None, membership.LocalGiveUpRetirementCopyResponse]
+"""Garage Lite: let a node retire although it can't keep a copy of its files"""
 ConnectClusterNodes: Operation[list[str], cluster.ConnectClusterNodesResponse]
 """Connect to nodes, each given as `<id>@<host>:<port>`"""
 InviteClusterNode: Operation[cluster.InviteClusterNodeRequest, cluster.InviteClusterNodeResponse]

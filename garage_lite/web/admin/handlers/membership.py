@@ -6,18 +6,20 @@ The states and the choices are in core/layout/membership.py.
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.health.kinds import ConditionKind, Details, finds
+from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
+from garage_lite.core.health.remedies import AdminCall, RemedyAction, Situation
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.membership import Membership, MembershipEvent, choices
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.store.notifications import bucket_name
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.coded import coded, shortened
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.core.workers.retirement import MARK
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
         DeleteSetAsideRowsRequest,
         GetNodeMembershipResponse,
         JoinClusterAgainRequest,
+        LocalGiveUpRetirementCopyResponse,
         PreviewGoingOnAloneResponse,
     )
 
@@ -48,6 +51,24 @@ ROWS_SET_ASIDE: Final = ConditionKind("rows_set_aside", "review_set_aside", "nod
 def _set_aside(context: AdminContext, is_reported: bool) -> Details:
     for name in context.membership.awaiting_owner():
         yield {"subject": name, "path": context.membership.set_aside.path(name)}
+
+
+def _waiting_remedy(waiting: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
+    yield RemedyAction("await_handover")
+    call = AdminCall("GiveUpRetirementCopy", {"node": waiting.node})
+    yield RemedyAction("give_up_copy", (call,), is_final=True)
+
+
+@finds(ConditionKind("retirement_waits", _waiting_remedy))
+def _retirement_waits(context: AdminContext, is_reported: bool) -> Details:
+    if (wait := context.membership.retirement.wait) is not None:
+        yield {"reason": shortened(wait.reason, 300)}
+
+
+@changes(ops.GiveUpRetirementCopy, body=Body.NONE, password=True, refresh=False)
+async def give_up_copy(context: AdminContext, request: None) -> LocalGiveUpRetirementCopyResponse:
+    await context.membership.retirement.give_up()
+    return {}
 
 
 @reads(ops.GetNodeMembership, refresh=False)
