@@ -9,10 +9,19 @@ from __future__ import annotations
 from garage_lite.config import Config
 from garage_lite.config.joined import joined_path, write_joined
 from garage_lite.core.errors import Conflict
-from garage_lite.core.net.mesh.join_client import redeem_invitation
+from garage_lite.core.net.mesh.join_client import (
+    JoinFailed,
+    JoinFault,
+    preview_cluster,
+    redeem_invitation,
+)
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.ports import Entropy, Files
+from garage_lite.core.text.coded import coded
+from garage_lite.core.wire.hello import PREVIOUS_VERSION
 from garage_lite.core.wire.pairing.invitation import Invitation
+from garage_lite.system import SystemClock
+from garage_lite.updates.manifest import version_key
 
 
 class InClusterAlready(Conflict):
@@ -36,5 +45,18 @@ async def join_cluster(
             f"(and {joined_path(config.metadata_dir)})."
         )
     key = load_or_create_node_key(files, config.metadata_dir, entropy)
+    preview = await preview_cluster(invitation, key, SystemClock(), entropy)
+    _check_version(preview.version)
     enrolled = await redeem_invitation(invitation, key, entropy)
     write_joined(config.metadata_dir, enrolled.rpc_secret, enrolled.rpc_admission, enrolled.peers)
+
+
+def _check_version(theirs: str) -> None:
+    """Raise JoinFailed if this node could join, but would then refuse the inviting node."""
+    if theirs and version_key(theirs) < version_key(PREVIOUS_VERSION):
+        text = (
+            "The inviting node runs version {theirs}, which is too old for this one. Ask its owner"
+            " to update their nodes to {version} or later. The invitation has not been used."
+        )
+        message = coded("join.too_old", text, theirs=theirs, version=PREVIOUS_VERSION)
+        raise JoinFailed(JoinFault.VERSION, message)

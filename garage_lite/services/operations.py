@@ -54,6 +54,7 @@ _MODULES: Final = (
     "web.admin.handlers.object_lock",
     "web.admin.handlers.objects",
     "web.admin.handlers.old_data",
+    "web.admin.handlers.old_nodes",
     "web.admin.handlers.old_uploads",
     "web.admin.handlers.peers",
     "web.admin.handlers.placeholders",

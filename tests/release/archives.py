@@ -11,6 +11,8 @@ RELEASES = sorted(path.name for path in PINNED.glob("*") if path.is_dir())
 """The commits that are pinned."""
 PREVIOUS_RELEASE = "d64b92f2"
 """The only release whose program runs beside this tree's, or after it."""
+LAST_REFUSED_RELEASE = "036da13a"
+"""The release before that one."""
 BACKUP_FOLDER = "released-backup"
 FORMAT_1_RELEASE = "1225d80"
 """The only release with data format 1. All others have format 2."""

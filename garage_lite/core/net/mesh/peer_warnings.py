@@ -8,20 +8,23 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Hashable
-from typing import Final
+from typing import Final, NamedTuple
 
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Removed
 from garage_lite.core.net.rpc.transport import Link, OtherVersion, Unreachable
 from garage_lite.core.ports import Clock
+from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import HandshakeFailed
+from garage_lite.core.wire.hello import PREVIOUS_VERSION, Facts
 from garage_lite.core.wire.mux import PeerFailed
 
 log = logging.getLogger(__name__)
 
 EVERY_MS: Final = 3_600_000
 KEYS_MAX: Final = 256
+_HOSTNAME_CHARS_MAX: Final = 253
 
 
 class RepeatFilter:
@@ -50,6 +53,23 @@ REFUSED_MS: Final = 60_000
 DUPLICATE_ID_SECONDS: Final = 600
 """A process with a duplicate node id keeps trying to connect. After this long without an attempt,
 it is considered gone."""
+TOO_OLD: Final = "TooOld"
+TOO_OLD_SECONDS: Final = 300
+"""Nodes dial each other at least once a minute. One that is too old, and has not been refused for
+this long, has been turned off."""
+
+
+class OldPeer(NamedTuple):
+    """A node that was refused for its version."""
+
+    hostname: str
+    """It is empty if the node has not told it."""
+    refused_ms: int
+    """The monotonic time of the last refusal."""
+
+
+class _PeerTooOld(PeerFailed):
+    """This node's own refusal of a peer, unlike a newer peer's refusal of this node."""
 
 
 def _reason_for_refusal(link: Link) -> str | None:
@@ -77,6 +97,7 @@ class PeerWarnings:
         entry."""
         self.banned_by: set[NodeId] = set()
         """The peers that have refused this node because of `node remove`, until one connects."""
+        self._too_old: dict[NodeId, OldPeer] = {}
         self._repeats = RepeatFilter()
         self._refusals = RepeatFilter(REFUSED_MS)
         self.refused_links = 0
@@ -121,11 +142,42 @@ class PeerWarnings:
         if code == SAME_IDENTITY:
             self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)
             self._refused_by[node] = self._clock.monotonic_ms() + 1000 * DUPLICATE_ID_SECONDS
+        if isinstance(error, _PeerTooOld):
+            return  # It has been logged.
+        if code == TOO_OLD:
+            self.raise_alarm("version", str(error), TOO_OLD_SECONDS)
         line = f"Can't connect to node {node.hex()[:16]}: {error}"
         if code is not None or (isinstance(error, Unreachable) and error.is_persistent):
             self.log_once(line, code if code == SAME_IDENTITY else None)
         else:
             log.debug("%s", line)
+
+    def refuse_as_too_old(self, node: NodeId, facts: Facts) -> PeerFailed:
+        """Record and log that a node runs a version before the previous one. Return the error."""
+        hostname = ""
+        match facts.get("status"):
+            case {"hostname": str() as reported}:
+                hostname = reported[:_HOSTNAME_CHARS_MAX]
+        self._too_old = self.too_old()
+        if node in self._too_old or len(self._too_old) < KEYS_MAX:
+            self._too_old[node] = OldPeer(hostname, self._clock.monotonic_ms())
+        text = coded(
+            "mesh.too_old",
+            "Node {node} runs a version before {version}, and can't connect to newer nodes. Update"
+            " it to {version} or later. It keeps its data.",
+            node=node.hex()[:16],
+            version=PREVIOUS_VERSION,
+        )
+        self.log_once(text)
+        return _PeerTooOld(TOO_OLD, text, 409)
+
+    def too_old(self) -> dict[NodeId, OldPeer]:
+        """Return the running nodes that this one refuses for their version."""
+        since_ms = self._clock.monotonic_ms() - 1000 * TOO_OLD_SECONDS
+        return {node: peer for node, peer in self._too_old.items() if peer.refused_ms > since_ms}
+
+    def forget_too_old(self, node: NodeId) -> None:
+        self._too_old.pop(node, None)
 
     def accepted(self, node: NodeId) -> None:
         """Record that a peer accepts this process as the owner of its node id."""

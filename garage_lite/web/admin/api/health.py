@@ -36,6 +36,8 @@ class ConditionDetail(TypedDict, total=False):
     """Number of blocks that have come back from a backup"""
     total: Count
     """Number of blocks that are being restored from a backup, including those"""
+    others: str
+    """Names of the other nodes that the problem is about"""
     holders: str
     """Names of the former storage nodes that are offline, and may have the missing blocks"""
     holderNames: dict[str, str]

@@ -22,6 +22,7 @@ know how a request arrived.
     mass_changes      the condition of many deleted or replaced files
     full_quotas       the condition of a quota that has refused an upload
     old_data          the condition of an appliance that keeps an earlier node's data
+    old_nodes         the condition of a node that is refused for its version
     placeholders      the conditions of secrets that are placeholders
     losses            listing and accepting losses
     lost_nodes        going on without the nodes that are offline

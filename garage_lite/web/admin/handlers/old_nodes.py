@@ -1,0 +1,32 @@
+"""Reports the nodes that this one refuses because their version is too old."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from garage_lite.core.health.conditions import NODE_OFF
+from garage_lite.core.health.kinds import ConditionKind, Details, finds
+from garage_lite.core.health.remedies import RemedyAction
+from garage_lite.core.wire.hello import PREVIOUS_VERSION
+from garage_lite.web.admin.handlers.health_probes import display_name
+from garage_lite.web.admin.protocol.context import AdminContext
+
+NODE_TOO_OLD: Final = ConditionKind(
+    "node_too_old",
+    lambda *_: (RemedyAction("update_old_node"), RemedyAction("remove_old_node", page="nodes")),
+    covers=lambda detail, other: other.kind is NODE_OFF and other.node == detail.get("subject"),
+    is_shared=True,
+    is_private=True,
+)
+
+
+@finds(NODE_TOO_OLD)
+def _too_old(context: AdminContext, is_reported: bool) -> Details:
+    refused = context.mesh.warnings.too_old() if context.mesh is not None else {}
+    for node, peer in sorted(refused.items()):
+        name = display_name(context, node) or peer.hostname
+        yield {
+            "subject": node.hex(),
+            "others": f"{name} ({node.hex()[:16]})" if name else node.hex()[:16],
+            "version": PREVIOUS_VERSION,
+        }
