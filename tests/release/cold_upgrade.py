@@ -47,6 +47,16 @@ nodes that have yet to reconnect for absent too.
 """
 
 
+class ServerError(Exception):
+    """A write got a status of 500 or more, so it may or may not have taken effect."""
+
+
+def _require(status: int, reply: Reply) -> None:
+    if reply.status >= 500:
+        raise ServerError(reply)
+    assert reply.status == status, reply
+
+
 class Files:
     """Writes files, and records what each name must hold afterwards."""
 
@@ -59,14 +69,14 @@ class Files:
         content = noise(str(number), SIZES[number % len(SIZES)])
         self.expected.setdefault(name, {None}).add(sha256(content))
         reply = client.call("PUT", BUCKET, name, body=content, extra=condition)
-        assert reply.status == 200, (name, reply)
+        _require(200, reply)
         self.expected[name] = {sha256(content)}
         return reply
 
     def delete(self, client: Client, name: str) -> None:
         self.expected[name].add(None)
         reply = client.call("DELETE", BUCKET, name)
-        assert reply.status == 204, (name, reply)
+        _require(204, reply)
         self.expected[name] = {None}
 
 
@@ -83,7 +93,7 @@ class Writer(ClientThread):
     def step(self) -> None:
         try:
             self._write(f"{self.name}/{self.rounds}")
-        except (OSError, http.client.HTTPException, AssertionError):
+        except (OSError, http.client.HTTPException, ServerError):
             if not self.is_kill_due:
                 raise
             self._ending.set()
@@ -142,14 +152,11 @@ class ColdUpgrade:
     def fill(self, *, a_month_ago: bool) -> None:
         """Start the cluster, and store the first files on every node.
 
-        In the present the first node reports no handover, so no layout change can end.
+        In the present, the release reports no handover, so that its layout change can't end.
         """
-        if a_month_ago:
-            self._preamble = A_MONTH_AGO
-            for node in self.cluster.nodes:
-                node.preamble = A_MONTH_AGO
-        else:
-            self.first.preamble = WITHOUT_HANDOVER
+        self._preamble = A_MONTH_AGO if a_month_ago else WITHOUT_HANDOVER
+        for node in self.cluster.nodes:
+            node.preamble = self._preamble
         self.cluster.start()
         with self.client(self.first) as client:
             client.make_bucket(BUCKET)
@@ -207,11 +214,10 @@ class ColdUpgrade:
     def pass_a_month(self) -> None:
         """Restart the running nodes in the present."""
         nodes, connected = self.running(), self._directory / "connected"
-        self._preamble = _PROMPT_COLLECTION.format(connected=str(connected))
+        self._preamble = _PROMPT_COLLECTION.format(connected=str(connected)) + WITHOUT_HANDOVER
         for node in nodes:
             node.stop()
             node.preamble = self._preamble
-        self.first.preamble += WITHOUT_HANDOVER
         start_together(nodes)
         self._until_connected()
         self.until_served(self.first)
