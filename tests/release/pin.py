@@ -16,7 +16,8 @@ finish with these steps:
 1. Set `PREVIOUS_RELEASE` in archives.py to COMMIT, and delete the lists of the release before it.
    Its `version.txt` stays.
 2. Empty `REMOVED` in test_interface.py, because the new lists lack those names.
-3. Raise `__version__`, because the updater refuses a version that is installed already.
+3. Raise `__version__`, because the updater refuses a version that is installed already. In
+   core/wire/hello.py, set `PREVIOUS_VERSION` to the pinned version, and raise `WIRE_VERSION`.
 4. Add the release to the table in docs/formats.md, and delete the code that the same page lists as
    needed only by the release before it.
 
