@@ -122,7 +122,7 @@ class Ancestry(NamedTuple):
     nodes: Sequence[str] = ()
     """The hex ids of its members."""
     made_ms: Sequence[int] = ()
-    """The times of some of its generations. A restore by an older release left only these."""
+    """The times of some of its generations. Some restores have stored only these."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,7 +84,7 @@ class BackupObservation:
     damaged_ms: int | None = None
     """When older generations were found to have lost data, if that was recently."""
     has_placeholder: bool = False
-    """Whether its passphrase is a placeholder, which an older release accepted."""
+    """Whether its passphrase is a placeholder. Only a new backup refuses one."""
 
 
 class _Prepared(NamedTuple):

@@ -49,7 +49,7 @@ def _found_by(rule: Callable[[BackupObservation], Detail | None], kind: Conditio
     def find(context: AdminContext, is_reported: bool) -> Details:
         for at, backup in enumerate(_destinations(context)):
             if (detail := rule(backup)) is not None:
-                # A condition that a release with a single folder began continues under its key.
+                # A stored condition without a destination is about the first, and keeps its key.
                 subject = {"destination": backup.address} if at or not is_reported else {}
                 yield {"path": backup.address, **detail, **subject}
 

@@ -98,7 +98,7 @@ class _Choice:
     def _wanted(self, entry: VersionEntry, end: Change | None) -> Wanted | Missed | None:
         if not was_current(entry, end, self._point.to_ms):
             return None
-        # An earlier generation may have the path of which an older release kept only the digest.
+        # An earlier generation may have the path of which a version has only the digest.
         former = path_at(entry.attributes, entry.key, self._point.to_ms)
         path = self._source.path_with(former.digest) if former and former.path is None else None
         if path is not None and path.startswith(self._point.prefix):

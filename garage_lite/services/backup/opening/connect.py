@@ -507,7 +507,7 @@ class Description:
     root: Root | None
     """None if the backup is encrypted and no passphrase was given."""
     passphrase: str | None = field(default=None, repr=False, compare=False)
-    """The given one in the form that a node must store, because older releases try no other."""
+    """The given one in the Unicode form that has opened the backup, for a node to store."""
 
     @property
     def newest(self) -> Generation:

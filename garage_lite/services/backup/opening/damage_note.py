@@ -4,8 +4,8 @@
     packs/AB/NAME      one line for each file that is there, but damaged
     end                left out if there may be more
 
-Older releases write it empty and only look whether it exists. It is not authenticated, so a run
-reads each file that it names.
+An empty note says only that something is damaged. The note is not authenticated, so a run reads
+each file that it names.
 """
 
 from __future__ import annotations

@@ -240,9 +240,9 @@ async def _pieces(repository: Repository, top: str) -> AsyncIterator[tuple[str, 
 async def convert(repository: Repository, writer: BlobWriter) -> None:
     """Move the blocks of a folder of format 1 into packs. It does nothing for any other backup.
 
-    The root is replaced first, so that an older release no longer uses the folder. A block's file
-    is removed once its pack is durable, so this needs room for only a few packs, and it can be
-    interrupted at any point. A damaged file stays, because a later read may succeed.
+    The root is replaced first, so that no index of format 1 names a file that has moved. A block's
+    file is removed once its pack is durable, so this needs room for only a few packs, and it can
+    be interrupted at any point. A damaged file stays, because a later read may succeed.
     """
     if not repository.root.sequence:
         await repository.commit(repository.root)

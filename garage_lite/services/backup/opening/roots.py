@@ -171,7 +171,7 @@ def is_inherited(root: Root, claimant: Claimant) -> bool:
 
 def probable_ancestors(root: Root, claimant: Claimant) -> list[str]:
     """Return the members of a cluster that still owns this backup, if the claimant was restored
-    from it by a release that did not record them. It may have been meant as a trial."""
+    from it without a record of them. It may have been meant as a trial."""
     if not root.generations or not root.generations[0].members or claimant.ancestry.nodes:
         return []
     if {claimant.owner.node, *claimant.members} & {root.owner.node, *root.generations[0].members}:

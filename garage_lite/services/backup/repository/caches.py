@@ -1,7 +1,6 @@
 """Decides where a node keeps the caches of its backups, and removes those that it no longer needs.
 
-They lie in a folder of a data directory that older releases ignore. `repository/cache.py` says what
-is in them.
+They lie in a folder of a data directory. `repository/cache.py` says what is in them.
 """
 
 from __future__ import annotations

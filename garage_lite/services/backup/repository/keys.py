@@ -32,7 +32,7 @@ SEALED_SEGMENT_BYTES: Final = SEGMENT_BYTES + TAG_BYTES
 KDF_PASSES: Final = 6
 KDF_PASSES_MAX: Final = 32
 KDF_KIB: Final = SLOW_HASH_BYTES // KIB
-"""RFC 9106 asks for more, but a node has no more to spare, and older releases refuse more."""
+"""RFC 9106 asks for more, but a node has no more to spare."""
 Random = Callable[[int], bytes]
 _DERIVED_MAX: Final = 32
 _derived: Final[dict[tuple[bytes, int, int, bytes], bytes]] = {}

@@ -30,7 +30,7 @@ class Retention(NamedTuple):
 
 
 ONLY_THE_LAST: Final = Retention(1, 0, 0, 0)
-"""The policy of a folder that a release without history made."""
+"""The policy of a folder of format 1, which has no history."""
 
 
 class Candidate(NamedTuple):

@@ -127,7 +127,7 @@ class Root:
     generations: tuple[Generation, ...] = ()
     """Newest first."""
     metadata_copies: int = 1
-    """In how many packs the metadata was stored. An older release drops this field."""
+    """In how many packs the metadata was stored. A stored root without this field has one."""
     has_key_file: bool = False
     """Whether the key file was written, so that it is lost if it is missing."""
 

@@ -52,7 +52,7 @@ async def any_copy(blobs: Blobs, blob: bytes) -> StoredBlock | None:
 async def store_twice(writer: BlobWriter, generations: Iterable[Generation]) -> None:
     """Flush, and make each metadata blob of these generations durable in two packs.
 
-    That includes what an older release stored once, and what has lost a copy. A blob that can't be
+    That includes what was stored only once, and what has lost a copy. A blob that can't be
     read from anywhere is recorded as damaged.
     """
     blobs = writer.blobs
