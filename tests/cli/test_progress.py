@@ -4,7 +4,7 @@ import asyncio
 import re
 from types import SimpleNamespace
 
-from garage_lite.cli.local.backup_output import progress_text, showing_progress
+from garage_lite.cli.local.backup_output import showing_progress
 from garage_lite.cli.shell.follow import follow
 from garage_lite.core.health.backups import Progress
 
@@ -59,10 +59,6 @@ def test_100_percent_waits_for_the_last_block(capsys):
         "Copying blocks: 99% (16 of 17, 1.0 MB of 1.0 MB)",
         "Copying blocks: 100% (17 of 17, 1.0 MB of 1.0 MB)",
     ]
-
-
-def test_an_older_nodes_count_of_bytes_is_left_out():
-    assert progress_text(Progress("blocks", 12, 12)) == "Copying blocks: 100% (12 of 12)"
 
 
 def test_a_followed_job_prints_few_lines_and_says_at_once_that_it_waits(capsys, monkeypatch):

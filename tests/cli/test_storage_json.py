@@ -42,7 +42,8 @@ def test_a_new_friends_passphrase_and_recovery_code_are_not_discarded(node, cli,
     code = SimpleNamespace(encode=lambda: "C")
     monkeypatch.setattr("garage_lite.services.friends.codes.decode", lambda _: code)
     node.answers["AddFriend"] = {"name": "bob", "there": {"space": None}}
-    node.answers["SetBackupSchedule"] = {"usedGeneratedPassphrase": True}
+    scheduled = [{"destination": "friend:bob"}]
+    node.answers["SetBackupSchedule"] = {"usedGeneratedPassphrase": True, "destinations": scheduled}
     node.answers["GetFriendRecoveryCode"] = {"recoveryCode": "R"}
     _, out, err = cli("friend", "add", "C", "--json")
     found, passphrase = json.loads(out), node.last("SetBackupSchedule")["generatedPassphrase"]

@@ -68,7 +68,7 @@ def address_of(text: str) -> str:
     """Return the address of a destination. Anything but a URL or `friend:NAME` is a folder."""
     if is_remote(text):
         return normal_address(_valid_text(text, "The address"))
-    return absolute_path(text)
+    return normal_address(absolute_path(text))
 
 
 def time_ms(text: str | None) -> int | None:

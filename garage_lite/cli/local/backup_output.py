@@ -43,9 +43,8 @@ def progress_text(progress: Progress) -> str:
         has_bytes = progress.phase in ("metadata", "verify", "restore") and progress.size
         return f"{text} ({amount_text(progress)})" if has_bytes else text
     counts = f"{progress.done} of {progress.total}" if progress.total else ""
-    # An older node reports no total size, and does not count the blocks that it is still writing.
-    amount = "" if progress.phase == "blocks" and not progress.total_size else amount_text(progress)
-    return f"{text}: {_percent(progress)}% ({', '.join(filter(None, (counts, amount)))})"
+    details = ", ".join(filter(None, (counts, amount_text(progress))))
+    return f"{text}: {_percent(progress)}% ({details})"
 
 
 @contextlib.contextmanager
@@ -92,9 +91,9 @@ def print_generations(found: BackupGenerations) -> None:
         maker = each["hostname"] + (f" ({each['nodes']} nodes)" if each["nodes"] > 1 else "")
         totals = str(each["buckets"]), str(each["objects"]), format_size(each["objectBytes"])
         state = "complete" if each["isComplete"] else "incomplete"
-        if each.get("isDamaged"):
+        if each["isDamaged"]:
             state = "damaged"
-        if left_out := each.get("leftOut"):
+        if left_out := each["leftOut"]:
             state += f"; left out: {names_of(left_out)}"
         rows.append(
             (format_time(each["madeAt"]), maker, *totals, format_size(each["bytes"]), state)

@@ -62,7 +62,7 @@ def change(context: Context) -> None:
 
 async def _is_scheduled(context: Context, address: str) -> bool:
     async def addresses(_: Context, api: Api) -> list[str]:
-        known = (await api.call(ops.GetBackupStatus())).get("destinations", ())
+        known = (await api.call(ops.GetBackupStatus()))["destinations"]
         return [each["destination"] for each in known]
 
     try:

@@ -70,8 +70,7 @@ class Scheduled(NamedTuple):
     """The result of `set_destination`."""
 
     status: BackupStatus
-    destination: BackupDestination | None
-    """None from a node that has only one scheduled folder."""
+    destination: BackupDestination
     generated_passphrase: str | None
 
 
@@ -91,13 +90,11 @@ async def schedule(context: Context, api: Api) -> None:
         request["intervalSeconds"] = parsed(parse_duration_ms, duration, "--every: ") // 1000
     found, own, generated = await set_destination(context, api, address, request)
     context.json.show({**found, "generatedPassphrase": generated})
-    if given_passphrase(context) and not (own and own["isEncrypted"]):
+    if given_passphrase(context) and not own["isEncrypted"]:
         warn_unencrypted(address)
-    if (planned := own or found["schedule"]) is not None:
-        interval = _interval(planned["intervalSeconds"])
-        print(printable(f"The node backs itself up into {address} every {interval}."))
-    if own is not None:
-        print_plan(own)
+    interval = _interval(own["intervalSeconds"])
+    print(printable(f"The node backs itself up into {address} every {interval}."))
+    print_plan(own)
     print("`garage-lite backup status` shows the progress.")
 
 
@@ -161,10 +158,7 @@ async def set_destination(
         request["passphrase"] = passphrase
     elif request.get("encrypt") or not address.startswith("/"):
         request["generatedPassphrase"] = generated
-    if address.startswith("/") and "intervalSeconds" in request:
-        request["folder"] = address  # which an older node understands too
-    else:
-        request["destination"] = address
+    request["destination"] = address
     try:
         found = await api.call(ops.SetBackupSchedule(request), named=False)
     except CommandFailed as error:
@@ -177,14 +171,15 @@ async def set_destination(
         quoted = shlex.quote(address)
         print(printable(f"Then type it back with: garage-lite backup confirm {quoted}") + "\n")
     own = _of(found, address)
-    if passphrase and own and own["isEncrypted"] and not own["generations"]:
+    if own is None:
+        raise CommandFailed(f"{address} is no longer a destination.")
+    if passphrase and own["isEncrypted"] and not own["generations"]:
         warn_if_weak(passphrase)
     return Scheduled(found, own, generated if is_generated else None)
 
 
 def _of(status: BackupStatus, address: str | None) -> BackupDestination | None:
-    known = status.get("destinations", ())
-    return next((each for each in known if each["destination"] == address), None)
+    return next((each for each in status["destinations"] if each["destination"] == address), None)
 
 
 async def confirm(context: Context, api: Api) -> None:
@@ -219,9 +214,7 @@ async def run_now(context: Context, api: Api) -> int:
     found = await _start_and_wait(api, ops.StartBackup, address)
     context.json.show(found)
     _print_status(found)
-    asked = [
-        each for each in found.get("destinations", ()) if address in (None, each["destination"])
-    ]
+    asked = [each for each in found["destinations"] if address in (None, each["destination"])]
     if asked and all(map(is_away, asked)):
         raise CommandFailed("No backup was made, because the rotated disk is not connected.")
     return _exit_code(_of(found, address) or found)
@@ -257,24 +250,19 @@ async def _start_and_wait(
     is_verification = operation is ops.VerifyBackup
 
     def is_running(status: BackupStatus) -> bool:
-        own = [e for e in status.get("destinations", ()) if address in (None, e["destination"])]
-        if own and all(
-            "isRunRequested" in each for each in own
-        ):  # An earlier release does not say.
-            return any(
-                _is_requested(each, is_verification) and each["pausedAt"] is None for each in own
-            )
-        if address is None:
-            return status["isRunning"]
-        return any(each["state"] != "idle" for each in own)
+        return any(
+            _is_requested(each, is_verification) and each["pausedAt"] is None
+            for each in status["destinations"]
+            if address in (None, each["destination"])
+        )
 
     def show(report: Callable[[Progress], None], status: BackupStatus) -> None:
         if progress := (_of(status, address) or status)["progress"]:
             report(_progress_of(progress))
 
     first = await api.call(operation(_selection(address)), named=False)
-    for each in first.get("destinations", ()):
-        if address is None and each.get("pausedAt"):
+    for each in first["destinations"]:
+        if address is None and each["pausedAt"]:
             print_warning(f"{each['destination']} is left out, because it is paused.")
     with showing_progress(Host(), estimate=False) as report:
         last = await follow(
@@ -285,8 +273,8 @@ async def _start_and_wait(
             pause=0.25,
             unreachable="{}. See `garage-lite backup status` when the node is back.",
         )
-    for before in first.get("destinations", ()):
-        if address in (None, before["destination"]) and not before.get("pausedAt"):
+    for before in first["destinations"]:
+        if address in (None, before["destination"]) and not before["pausedAt"]:
             _check_not_canceled(before, _of(last, before["destination"]), is_verification)
     return last
 
@@ -302,7 +290,7 @@ def _check_not_canceled(
     address = before["destination"]
     if after is None:
         raise CommandFailed(f"It was canceled, because {address} is no longer a destination.")
-    if after.get("pausedAt") and _is_requested(after, is_verification):
+    if after["pausedAt"] and _is_requested(after, is_verification):
         raise CommandFailed(f"{address} was paused. `garage-lite backup resume` continues the job.")
     is_awaited = is_verification and before["state"] != "idle"
     if is_awaited and after["lastVerification"] == before["lastVerification"]:
@@ -333,7 +321,7 @@ async def list_on_node(context: Context, api: Api) -> None:
 
 def _progress_of(shown: BackupProgress) -> Progress:
     progress = Progress(shown["phase"], shown["done"], shown["total"], shown["bytes"])
-    total, left = shown.get("totalBytes") or 0, shown.get("secondsLeft")
+    total, left = shown["totalBytes"] or 0, shown["secondsLeft"]
     return progress._replace(total_size=total, seconds_left=left)
 
 
@@ -351,7 +339,7 @@ def _exit_code(status: BackupStatus | BackupDestination) -> int:
 
 def _print_status(found: BackupStatus) -> None:
     """Print a block of lines for each destination."""
-    destinations, planned = found.get("destinations", ()), found["schedule"]
+    destinations, planned = found["destinations"], found["schedule"]
     if len(destinations) > 1:
         blocks = [
             [
@@ -364,11 +352,11 @@ def _print_status(found: BackupStatus) -> None:
         target = _Schedule(planned["folder"], planned["intervalSeconds"]) if planned else None
         blocks = [_state_rows(found, next(iter(destinations), None), target)]
         blocks[0] += [row for each in destinations for row in _setting_rows(each)]
-    if buckets := found.get("inNoBackup"):
+    if buckets := found["inNoBackup"]:
         blocks[-1].append(("In no backup:", names_of(buckets)))
     if found["unavailableReason"] is not None:
         blocks[-1].append(("Unavailable:", found["unavailableReason"]))
-    elif found.get("isTrialRestore"):
+    elif found["isTrialRestore"]:
         blocks[-1].append(("Trial:", IS_TRIAL))
     for number, rows in enumerate(blocks):
         if number:
@@ -423,7 +411,7 @@ def _last_good_text(
         totals = f"{format_count(good['objects'], 'object')}, {format_size(good['bytes'])}"
         place = good.get("folder", schedule.address if schedule else None)
         return f"{format_time(good['madeAt'])} in {place} ({totals})"
-    is_running = destination is not None and destination.get("state") == "running"
+    is_running = destination is not None and destination["state"] == "running"
     if is_running and state["progress"]:
         return "none; the first backup is in progress"
     return "none"
@@ -432,18 +420,18 @@ def _last_good_text(
 def _is_waiting(destination: BackupDestination | None) -> bool:
     if destination is None:
         return False
-    return bool(destination.get("waiting")) or destination.get("state") == "waiting"
+    return bool(destination["waiting"]) or destination["state"] == "waiting"
 
 
 def _hindrance_rows(destination: BackupDestination) -> list[Row]:
     """Return the rows about what holds up a destination's scheduled jobs."""
     rows: list[Row] = []
-    if paused := destination.get("pausedAt"):
+    if paused := destination["pausedAt"]:
         rows.append(("Paused:", f"since {format_time(paused)}; see `garage-lite backup resume`"))
-    if restore := destination.get("restoreProgress"):
-        phase = "Paused" if destination.get("isRestorePaused") else restore["phase"]
+    if restore := destination["restoreProgress"]:
+        phase = "Paused" if destination["isRestorePaused"] else restore["phase"]
         rows.append(("File restore:", progress_text(_progress_of(restore)._replace(phase=phase))))
-    if waiting := destination.get("waiting"):
+    if waiting := destination["waiting"]:
         job = _WAITING.get(waiting["job"], waiting["job"])
         reason = _WAITING.get(waiting["reason"], waiting["reason"])
         rows.append(("Waiting:", f"{job}, {reason}"))
@@ -464,11 +452,11 @@ def _setting_rows(destination: BackupDestination) -> list[Row]:
     if checked := destination["lastVerification"]:
         label = "Last sample:" if checked["isSample"] else "Last verified:"
         rows.append((label, f"{format_time(checked['at'])}: {checked['error'] or 'intact'}"))
-    for number, made_at in enumerate(destination.get("damagedGenerations", ())):
+    for number, made_at in enumerate(destination["damagedGenerations"]):
         rows.append(
             ("" if number else "Lacking data:", f"the generation of {format_time(made_at)}")
         )
-    if check := destination.get("check"):
+    if check := destination["check"]:
         share = 100 * check["checkedBytes"] // max(check["totalBytes"], 1)
         part = f"{share}% of {format_size(check['totalBytes'])}"
         rows.append(("Checked:", f"{part} since {format_time(check['startedAt'])}"))

@@ -64,41 +64,41 @@ def _shortage_text(found: BackupShortage) -> str:
 
 def print_plan(destination: BackupDestination) -> None:
     """Print what the owner should know about a destination that was just scheduled."""
-    if buckets := destination.get("leftOut"):
+    if buckets := destination["leftOut"]:
         print(f"It leaves out these buckets: {names_of(buckets)}.")
-    if rotation := destination.get("rotation"):
+    if rotation := destination["rotation"]:
         print(f"Its disk is rotated, and may stay away for {rotation['awayDaysMax']} days.")
-    print_versions(destination.get("oldVersions"))
-    if shortage := destination.get("shortage"):
+    print_versions(destination["oldVersions"])
+    if shortage := destination["shortage"]:
         print_warning(_shortage_text(shortage))
 
 
 def space_rows(destination: BackupDestination) -> list[Row]:
-    """Return the rows of `backup status`. An older node lacks these fields."""
+    """Return the rows of `backup status`."""
     rows: list[Row] = []
-    if buckets := destination.get("leftOut"):
+    if buckets := destination["leftOut"]:
         rows.append(("Left out:", names_of(buckets)))
-    if rotation := destination.get("rotation"):
+    if rotation := destination["rotation"]:
         text = "yes; its disk is away" if rotation["isAway"] else "yes"
         if rotation["isAwayTooLong"]:
             text += (
                 f"; connect the disk that was last used {format_time(rotation['oldestBackupAt'])}"
             )
         rows.append(("Rotated:", text))
-    if versions := destination.get("oldVersions"):
+    if versions := destination["oldVersions"]:
         rows.append(("Old versions:", versions_text(versions)))
-    if (shortage := destination.get("shortage")) and destination["lastError"] is None:
+    if (shortage := destination["shortage"]) and destination["lastError"] is None:
         rows.append(("Space:", _shortage_text(shortage)))
     return rows
 
 
 def is_away(destination: BackupDestination) -> bool:
-    rotation = destination.get("rotation")
+    rotation = destination["rotation"]
     return rotation is not None and rotation["isAway"]
 
 
 async def estimate(api: Api, leave_out: Sequence[str] = ()) -> BackupEstimate | None:
-    """Return None if the node is older, or its cluster can't count now, since this is only advice.
+    """Return None if the node's cluster can't count now, since this is only advice.
     With buckets to leave out, raise CommandFailed instead, as for an unknown name."""
     try:
         return await api.call(ops.GetBackupEstimate({"leaveOut": [*leave_out]}), named=False)
