@@ -59,7 +59,6 @@ from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.restore.destination import Destination
 from garage_lite.services.backup.restore.run import restore
 from garage_lite.services.backup.schedule.scheduled import changed_retention, old_versions
-from garage_lite.services.backup.sources.older_node import OlderNodeSource
 from garage_lite.services.backup.sources.source import BackupSource, stopped_node
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
@@ -175,12 +174,6 @@ async def _create(context: Context, host: Host, report: Report) -> _Run:
 
     async def run(*, prune_first: bool) -> _Run:
         async with _source(context, host, location.address) as source:
-            if isinstance(source, OlderNodeSource):
-                print_warning(
-                    "The running node is an older version, which can't use a backup that this"
-                    " command has written. Restart it with this version, or its scheduled runs"
-                    " into the same folder will fail."
-                )
             target = sparing_readers(location, source)
             if prune_first:
                 await set_retention(host, target, source.claimant, retention)
@@ -242,7 +235,7 @@ async def _source(context: Context, host: Host, address: str) -> AsyncIterator[B
                 console = config.metadata_dir
             source = stopped_node(host, config, os.uname().nodename, console)
         else:
-            source = running_node(host, client, address)
+            source = running_node(client, address)
         yield await stack.enter_async_context(source)
 
 

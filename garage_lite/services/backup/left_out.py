@@ -17,7 +17,6 @@ from garage_lite.core.health.backups import LEFT_OUT_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.text.normalize import printable
-from garage_lite.services.backup.errors import BackupFailed
 
 if TYPE_CHECKING:
     from garage_lite.services.backup.repository.root import Generation, Root
@@ -87,13 +86,6 @@ def choose(
     if len(chosen) > LEFT_OUT_MAX:
         raise InvalidArgument(f"A backup can leave out at most {LEFT_OUT_MAX} buckets.")
     return chosen
-
-
-def from_older_node(changes: BucketChanges) -> dict[bytes, str]:
-    """Return the choice of a node that can't record one. Raises BackupFailed."""
-    if any(changes):
-        raise BackupFailed("The running node is too old to leave buckets out. Update it first.")
-    return {}
 
 
 def in_history(left_out: Mapping[bytes, str]) -> dict[str, object]:

@@ -140,7 +140,7 @@ async def test_nothing_is_pruned_under_a_reader(by_command):
             if not by_command:
                 return await run_all(service)
             location = await service.location(FRIEND)
-            async with remote.running_node(host, Client(server.handle), FRIEND) as source:
+            async with remote.running_node(Client(server.handle), FRIEND) as source:
                 await create(host, source, remote.sparing_readers(location, source), ignore)
 
         await node.put(a=content(1))

@@ -38,7 +38,7 @@ async def test_a_first_backup_decodes_under_half_a_page_for_a_block(how, monkeyp
         if how == "scheduled":
             created = await running.back_up()
         elif how == "command":
-            async with remote.running_node(host, Client(server.handle)) as source:
+            async with remote.running_node(Client(server.handle), FOLDER) as source:
                 created = await create(host, source, LOCATION, ignore)
     if how == "stopped":
         async with stopped_node(host, host.config(), "attic", "/node/meta") as source:

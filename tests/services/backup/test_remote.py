@@ -17,7 +17,7 @@ async def test_a_command_backs_up_the_node_and_learns_what_it_has_lost():
     async with serving(host) as (node, server):
 
         async def back_up():
-            async with remote.running_node(host, Client(server.handle)) as source:
+            async with remote.running_node(Client(server.handle), FOLDER) as source:
                 return (await create(host, source, LOCATION, ignore)).generation
 
         await node.put(**OBJECTS)
@@ -34,10 +34,25 @@ async def test_a_command_backs_up_the_node_and_learns_what_it_has_lost():
 
 
 @simulated
-async def test_a_command_of_an_older_release_is_refused():
+async def test_a_command_with_another_protocol_is_refused():
     async with serving(SimHost()) as (node, server):
         with pytest.raises(BackupFailed, match="different versions"):
             await server.handle([None, "open"])
+        assert not node.service.is_running
+
+
+@pytest.mark.parametrize("unknown", ["open", "holds"])
+@simulated
+async def test_a_node_that_lacks_a_request_is_named_as_older_and_holds_nothing(unknown):
+    async with serving(SimHost()) as (node, server):
+
+        async def handle(request):
+            session, method, *_ = request
+            return await server.handle([session, "unknown"] if method == unknown else request)
+
+        with pytest.raises(BackupFailed, match="older than this command.* stop it"):
+            async with remote.running_node(Client(handle), FOLDER):
+                pytest.fail("the backup has begun")
         assert not node.service.is_running
 
 

@@ -117,7 +117,7 @@ async def test_a_run_holds_only_the_blocks_that_it_has_to_copy(over_rpc):
         await running.put(unsaved=content(2), earlier=content(3))
         await running.delete("earlier")
         opened = (
-            remote.running_node(host, Client(server.handle)) if over_rpc else source_of(running)
+            remote.running_node(Client(server.handle), FOLDER) if over_rpc else source_of(running)
         )
         async with opened as source, stopped_run(running, source) as run:
             await running.put(later=content(4))

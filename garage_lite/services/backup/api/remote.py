@@ -9,16 +9,15 @@ blocks. The client keeps one `renew` call waiting. The session ends when that ca
 closes, or after LEASE_SECONDS without one. Every later request fails, as it does after the node has
 restarted, so a block that was deleted meanwhile is never mistaken for a lost one.
 
-`reserve` names the destination, whose scheduled jobs then wait for the session to end. Earlier
-releases don't send it, and name the destination with `compare`. `removing` brackets each removal at
-an off-site destination, and returns false if the node is reading there.
+`reserve` names the destination, whose scheduled jobs then wait for the session to end. `removing`
+brackets each removal at an off-site destination, and returns false if the node is reading there.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -36,14 +35,12 @@ from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.services.backup.check.verdicts import NAMED_MAX
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.history import Saved
-from garage_lite.services.backup.host import Host, threads
-from garage_lite.services.backup.left_out import BucketChanges, from_older_node
+from garage_lite.services.backup.left_out import BucketChanges
 from garage_lite.services.backup.location import Ancestry, Claimant, Location, Seen
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.root import Owner
 from garage_lite.services.backup.schedule.priorities import Claim
 from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
-from garage_lite.services.backup.sources.older_node import OlderNodeSource
 from garage_lite.services.backup.sources.source import (
     BATCH_BLOCKS,
     PAGE_ROWS,
@@ -55,7 +52,7 @@ from garage_lite.services.backup.sources.source import (
 
 OPERATION: Final = SOURCE_OPERATION
 PROTOCOL: Final = 2
-"""Version 0.1.0 sends `open` without this number, and rejects it; see `sources/older_node.py`."""
+"""The command sends it with `open`, and the node refuses any other."""
 RENEW_SECONDS: Final = 10.0
 LEASE_SECONDS: Final = 120.0
 _CLOSE_SECONDS: Final = 3.0
@@ -128,7 +125,7 @@ class SourceServer:
                     await asyncio.wait([session.holder])
                     return None
                 match call:
-                    case ["reserve" | "compare", str() as address, *_]:
+                    case ["reserve", str() as address]:
                         await self._service.dispatcher.reserve(session.claim, address)
                     case ["removing", bool() as begins]:
                         return await self._set_removing(session, begins)
@@ -184,7 +181,7 @@ async def _respond(session: _Session, call: list[Any]) -> Any:
                 return list(
                     (await source.left_out(address, last, BucketChanges(more, fewer))).items()
                 )
-            except InvalidArgument as error:  # That would mean that the node is too old.
+            except InvalidArgument as error:  # That code stands for a malformed request.
                 raise BackupFailed(error.message) from error
         case ["compare", str() as address, [int(), int(), int(), list() | None] as saved, *ids]:
             return await source.compare(address, Saved(*saved)._replace(left_out=ids))
@@ -231,22 +228,29 @@ def _streamed(header: Any, parts: Sequence[Buffer]) -> RpcReply:
     return RpcReply([header, sum(map(len, parts))], buffers())
 
 
-def _is_unknown_request(error: BackupFailed) -> bool:
-    return getattr(error.__cause__, "code", None) == InvalidArgument.__name__
+@contextlib.contextmanager
+def _refusing_older_node() -> Iterator[None]:
+    """Explain why a node takes the first requests of a session for malformed."""
+    try:
+        yield
+    except BackupFailed as error:
+        if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+            raise
+        raise BackupFailed(
+            "The node is older than this command: update it and restart it. To back it up first,"
+            " stop it and run this command again."
+        ) from error
 
 
 class _RemoteSource:
     """The command's side; see `BackupSource`."""
 
     claimant: Claimant
-    _knows_holds = False
 
     def __init__(self, client: RpcClient) -> None:
         self._client = client
         self._session: bytes | None = None
         self._lost: GarageLiteError | None = None
-        self.is_reserved = False
-        self._knows_left_out = True
 
     async def call(self, *request: Any, seconds: float = _CALL_SECONDS) -> Any:
         """Return the response, or the header and content of a stream. Raises BackupFailed."""
@@ -259,8 +263,8 @@ class _RemoteSource:
         except PeerFailed as error:
             if error.code == "NoSuchEndpoint":
                 raise BackupFailed(
-                    "The running node can't be backed up yet: it is still starting, or it is an"
-                    " older version and must be updated and restarted."
+                    "The running node can't be backed up yet: it is still starting, or it is"
+                    " older than this command and must be updated and restarted."
                 ) from error
             raise BackupFailed(error.message) from error
         except Unavailable as error:
@@ -272,39 +276,26 @@ class _RemoteSource:
             raise BackupFailed("The node sent an incomplete response.")
         return header, content
 
-    async def open(self) -> bool:
-        """Start a session, and return whether the node speaks PROTOCOL."""
-        try:
+    async def open(self) -> None:
+        """Start a session."""
+        with _refusing_older_node():
             opened = await self.call("open", PROTOCOL, seconds=LEASE_SECONDS)
-        except BackupFailed as error:
-            if not _is_unknown_request(error):
-                raise
-            self._session, owner, *places = await self.call("open", seconds=LEASE_SECONDS)
-            self.claimant = Claimant(Owner(*owner), *places)
-            return False
         self._session, owner, directories, mounts, members, seen = opened
         roots = {address: Seen(*each) for address, each in seen.items()}
         self.claimant = Claimant(Owner(*owner), directories, mounts, tuple(members), roots)
-        try:
-            self.claimant = replace(self.claimant, ancestry=Ancestry(*await self.call("ancestry")))
-            self.claimant = replace(self.claimant, is_repairing=await self.call("repairing"))
+
+    async def prepare(self, address: str) -> None:
+        """Complete the claimant, and wait until no scheduled job uses the destination."""
+        with _refusing_older_node():
+            ancestry = Ancestry(*await self.call("ancestry"))
+            is_repairing = await self.call("repairing")
+            self.claimant = replace(self.claimant, ancestry=ancestry, is_repairing=is_repairing)
             await self._read_holds()
-        except BackupFailed as error:  # An older node does not know the request.
-            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
-                raise
-        return True
+            await self.call("reserve", address)
 
     async def _read_holds(self) -> None:
         holds = [Hold(*each) for each in await self.call("holds")]
-        self.claimant, self._knows_holds = replace(self.claimant, holds=holds), True
-
-    async def reserve(self, address: str) -> None:
-        try:
-            await self.call("reserve", address)
-            self.is_reserved = True
-        except BackupFailed as error:
-            if not _is_unknown_request(error):  # An earlier release runs nothing beside a command.
-                raise
+        self.claimant = replace(self.claimant, holds=holds)
 
     def reading(self) -> contextlib.AbstractAsyncContextManager[None]:
         return contextlib.nullcontext()
@@ -333,22 +324,14 @@ class _RemoteSource:
     async def left_out(
         self, address: str, last: Collection[bytes], changes: BucketChanges
     ) -> dict[bytes, str]:
-        try:
-            return dict(await self.call("left out", address, list(last), [*map(list, changes)]))
-        except BackupFailed as error:
-            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
-                raise
-        self._knows_left_out = False
-        return from_older_node(changes)
+        return dict(await self.call("left out", address, list(last), [*map(list, changes)]))
 
     async def compare(self, address: str, saved: Saved) -> bool:
-        ids = saved.left_out if self._knows_left_out else ()
-        return bool(await self.call("compare", address, list(saved[:4]), *ids))
+        return bool(await self.call("compare", address, list(saved[:4]), *saved.left_out))
 
     async def begin(self, address: str, mount: str | None) -> None:
         await self.call("begin", address, mount)
-        if self._knows_holds:
-            await self._read_holds()
+        await self._read_holds()
 
     async def rows(self, start: bytes, end: bytes) -> Page:
         return Page(*await self._unpacked("rows", start, end))
@@ -370,11 +353,7 @@ class _RemoteSource:
         return found
 
     async def release(self, position: bytes) -> None:
-        try:
-            await self.call("release", position)
-        except BackupFailed as error:  # An older node holds its blocks until the end.
-            if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
-                raise
+        await self.call("release", position)
 
     async def origin(self) -> Origin:
         return Origin(*await self._unpacked("origin"))
@@ -388,29 +367,23 @@ class _RemoteSource:
 
 def sparing_readers(location: Location, source: BackupSource) -> Location:
     """Return the location to write to, so that nothing is removed that a running node reads."""
-    if isinstance(source, _RemoteSource) and source.is_reserved and not location.is_folder:
+    if isinstance(source, _RemoteSource) and not location.is_folder:
         return replace(location, readers=source)
     return location
 
 
 @contextlib.asynccontextmanager
-async def running_node(
-    host: Host, client: RpcClient, address: str = ""
-) -> AsyncIterator[BackupSource]:
+async def running_node(client: RpcClient, address: str) -> AsyncIterator[BackupSource]:
     """Use the node that `client` is connected to as the source of a backup into `address`.
 
     Raises BackupFailed.
     """
     source = _RemoteSource(client)
-    is_current = await source.open()
+    await source.open()
     async with in_background(source.keep_renewing()):
         try:
-            if is_current:
-                await source.reserve(address)
-                yield source
-            else:
-                async with threads(1) as (run, stack):
-                    yield OlderNodeSource(host, source.call, source.claimant, run, stack)
+            await source.prepare(address)
+            yield source
         finally:
             with contextlib.suppress(BackupFailed):  # the session then ends by itself
                 await source.call("close", seconds=_CLOSE_SECONDS)
@@ -419,7 +392,7 @@ async def running_node(
 async def note_verification(client: RpcClient, address: str, is_intact: bool) -> None:
     """Tell the node that a command begins to verify a folder, or has found all of it intact.
 
-    This needs no session. Raises BackupFailed, also for a node of an earlier release.
+    This needs no session. Raises BackupFailed.
     """
     await _RemoteSource(client).call("verification", address, is_intact)
 
@@ -427,6 +400,6 @@ async def note_verification(client: RpcClient, address: str, is_intact: bool) ->
 async def note_older_damage(client: RpcClient, address: str, packs: Sequence[bytes]) -> None:
     """Have the node check a backup whose older generations lack data, and read these packs.
 
-    Raises BackupFailed, also for a node of an earlier release.
+    Raises BackupFailed.
     """
     await _RemoteSource(client).call("older damage", address, b"".join(packs))

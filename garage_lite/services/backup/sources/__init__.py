@@ -4,7 +4,6 @@ source        what a backup reads from; a single node's snapshot or stopped file
 snapshot      takes and removes a running node's snapshot
 cluster       a cluster as a source
 running       makes a running node a source, and keeps the blocks that a run has yet to read
-older_node    a running node of version 0.1.0 as a source
 settings      collects a node's key, configuration and secrets
 cluster_keys  collects and restores the cluster keys of SSE-S3
 mounts        remembers each folder's disk, and each destination's last root

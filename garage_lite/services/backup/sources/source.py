@@ -223,7 +223,7 @@ def position_of(get: Callable[[bytes], bytes | None], block: BlockHash) -> bytes
 
 
 def stored_size_in(position: bytes) -> int | None:
-    """Return a block's size after compression, if its position tells. An older node's does not."""
+    """Return a block's size after compression, if its position tells. Only a pack's does."""
     return _POSITION.unpack(position)[2] if len(position) == _POSITION.size else None
 
 
@@ -392,11 +392,20 @@ class LocalSource:
             await self._parts.mark_keys_saved(self._key_ids)
 
 
-class SnapshotRows:
-    """The part of a `BackupSource` that reads the metadata files which `begin` has opened."""
+class SnapshotSource(LocalSource):
+    """A single node at one moment."""
 
-    _run: InThread
-    _begun: tuple[Metadata, Origin] | None = None
+    def __init__(
+        self,
+        parts: NodeParts,
+        claimant: Claimant,
+        run: InThread,
+        open_metadata: Callable[[], Awaitable[Metadata]],
+        read_blocks: Callable[[Sequence[BlockHash]], Awaitable[list[StoredBlock | None]]],
+    ) -> None:
+        super().__init__(parts, claimant, run)
+        self._open_metadata, self._read_blocks = open_metadata, read_blocks
+        self._begun: tuple[Metadata, Origin] | None = None
 
     @property
     def _state(self) -> tuple[Metadata, Origin]:
@@ -417,21 +426,6 @@ class SnapshotRows:
 
     async def origin(self) -> Origin:
         return self._state[1]
-
-
-class SnapshotSource(LocalSource, SnapshotRows):
-    """A single node at one moment."""
-
-    def __init__(
-        self,
-        parts: NodeParts,
-        claimant: Claimant,
-        run: InThread,
-        open_metadata: Callable[[], Awaitable[Metadata]],
-        read_blocks: Callable[[Sequence[BlockHash]], Awaitable[list[StoredBlock | None]]],
-    ) -> None:
-        super().__init__(parts, claimant, run)
-        self._open_metadata, self._read_blocks = open_metadata, read_blocks
 
     async def begin(self, address: str, mount: str | None) -> None:
         await super().begin(address, mount)
