@@ -217,7 +217,9 @@ def test_a_backup_job_without_a_result_is_no_success(
 ) -> None:
     earlier = {"at": "2026-01-01T00:00:00Z", "isSample": False, "error": None}
     shown = {"destination": "friend:bob", "progress": None, "lastVerification": earlier}
-    started = {"destinations": [shown | {"state": "waiting"}]}
+    shown |= {"pausedAt": None, "isRunRequested": False, "isVerificationRequested": False}
+    requested = {"isRunRequested" if verb == "run" else "isVerificationRequested": True}
+    started = {"destinations": [shown | requested | {"state": "waiting"}]}
     node.answers["StartBackup"] = node.answers["VerifyBackup"] = started
     node.answers["GetBackupStatus"] = {
         "destinations": [] if is_removed else [shown | {"state": "idle"}]
