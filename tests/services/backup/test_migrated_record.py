@@ -8,8 +8,10 @@ import pytest
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupSchedule
 from garage_lite.core.ports import VolumeState
+from garage_lite.services.backup.create.run import create
+from garage_lite.services.backup.sources.source import stopped_node
 from tests.services.backup.round_trip import simulated
-from tests.services.backup.world import FOLDER, SimHost
+from tests.services.backup.world import FOLDER, SimHost, ignore, located
 
 ROW = msgpack.packb([1, [FOLDER, 3600, 5, None, 0], None, None])
 SCHEDULE = BackupSchedule(FOLDER, 3600, 5)
@@ -36,6 +38,21 @@ async def test_the_record_is_stored_in_the_current_form_with_its_next_change():
         await running.node.state.set("backups", None)
     async with host.running() as running:
         assert running.service.record.schedule._replace(paused_ms=None) == SCHEDULE
+
+
+@simulated
+async def test_a_restore_converts_the_record_and_leaves_the_backup_as_it_is():
+    host = await host_of_0_1_0()
+    async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
+        await create(host, source, located(FOLDER), ignore)
+    other = host.new_machine()
+    await other.restore()
+    assert other.contents("/usb") == host.contents("/usb")
+    async with other.running() as running:
+        await running.node.state.set("backups", None)
+    async with other.running() as running:
+        (schedule,) = running.service.record.destinations
+        assert (schedule.address, schedule.interval_s, schedule.objects) == (FOLDER, 3600, 1)
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EROFS])
