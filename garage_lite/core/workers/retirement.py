@@ -83,7 +83,8 @@ class RetirementCopy:
         self._wait: RetirementWait | None = None
         self._taking = asyncio.Lock()
         self.on_wait_ended: Callable[[], None] = lambda: None
-        layout.before_retiring = self._require
+        layout.before_last_handover = self._require
+        layout.before_retiring = self._take_late
 
     @property
     def name(self) -> str | None:
@@ -105,52 +106,55 @@ class RetirementCopy:
     async def _require(self, version: LayoutVersion) -> None:
         """Raise RetirementWaits unless this node has the copy that it needs for `version`."""
         async with self._taking:
-            if not self._lacks_copy(version):
-                return
-            if self._wait is None or self._wait.version != version:
-                await self._take(version)
-            if self._wait is not None:
-                raise RetirementWaits(self._wait.reason)
+            if self.wait is None and (reason := await self._take(version)) is not None:
+                log.warning("This node can't keep a copy, and waits to retire: %s", reason)
+                self._wait = RetirementWait(version, reason, self._clock.monotonic_us() + RETRY_US)
+            if self.wait is not None:
+                raise RetirementWaits(self.wait.reason)
 
-    def _lacks_copy(self, version: LayoutVersion) -> bool:
+    async def _take_late(self, version: LayoutVersion) -> None:
+        """Take the copy for a version that was applied after this node had reported its handover.
+
+        The other nodes no longer wait for this one, so a failure can't hold the change back.
+        """
+        async with self._taking:
+            if (reason := await self._take(version)) is not None:
+                log.error("This node can't set its rows aside for the newest layout: %s", reason)
+
+    async def _take(self, version: LayoutVersion) -> str | None:
+        """Set the rows aside if `version` needs that. Return the reason if it has failed."""
         if version.copies > 1 or self._name_for(version) is not None:
-            return False
-        is_waived = self._state.get(STATE_NAME) == _suffix(version).encode()
-        return not is_waived and has_data(self._store)
-
-    async def _take(self, version: LayoutVersion) -> None:
-        """Set the rows aside, or else begin or continue the wait."""
+            return None
+        if self._state.get(STATE_NAME) == _suffix(version).encode() or not has_data(self._store):
+            return None
         name = snapshot_name(self._clock.now_us()) + _suffix(version)
         try:
             self._set_aside.check_room()
             await self._set_aside.add(name, self._store)
         except GarageLiteError as error:
-            retry_us = self._clock.monotonic_us() + RETRY_US
-            if self._wait is None or self._wait.version != version:
-                log.warning("This node can't keep a copy, and waits to retire: %s", error.message)
-                self._wait = RetirementWait(version, error.message, retry_us)
-            self._wait.reason, self._wait.retry_us = error.message, retry_us
-        else:
-            log.info("This node keeps its files until all are handed over. See %s.", name)
-            self._end_wait()
+            return error.message
+        log.info("This node keeps its files until all are handed over. See %s.", name)
+        return None
 
     # --- waiting without a copy
 
     @property
     def wait(self) -> RetirementWait | None:
         """The wait of the retirement that is under way. A newer layout version ends it."""
-        if self._wait is None or self._wait.version.number < self._layout.history.current.number:
+        if self._wait is None or self._layout.stores_nothing:
             return None
-        return self._wait
+        return self._wait if self._wait.version == self._layout.history.current else None
 
     async def try_to_end_wait(self) -> StepResult:
         """Try again to set the rows aside, and check some more blocks. Raises GarageLiteError."""
         async with self._taking:
-            if (wait := self.wait) is not None and self._clock.monotonic_us() >= wait.retry_us:
-                await self._take(wait.version)
-        # The owners that are asked are those of the newest version that this node has adopted.
-        if (wait := self.wait) is None or wait.version != self._layout.history.current:
-            return IDLE
+            if (wait := self.wait) is None:
+                return IDLE
+            if self._clock.monotonic_us() >= wait.retry_us:
+                if (reason := await self._take(wait.version)) is None:
+                    self._end_wait()
+                    return IDLE
+                wait.reason, wait.retry_us = reason, self._clock.monotonic_us() + RETRY_US
         blocks = await self._blocks_after(wait.handed_over_to)
         if not blocks:
             await self._waive(wait.version)
@@ -186,9 +190,8 @@ class RetirementCopy:
             self._end_wait()
 
     def _end_wait(self) -> None:
-        if self._wait is not None:
-            self._wait = None
-            self.on_wait_ended()
+        self._wait = None
+        self.on_wait_ended()
 
 
 def _suffix(version: LayoutVersion) -> str:

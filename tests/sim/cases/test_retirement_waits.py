@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -23,7 +24,7 @@ from tests.sim.harness.exports import set_aside_files, set_aside_folders
 from tests.sim.harness.loop import fast_forward
 from tests.sim.workloads.absences import pass_days
 from tests.sim.workloads.directed import change
-from tests.sim.workloads.operator import Operator, parameters_of
+from tests.sim.workloads.operator import Operator, parameters_of, role_change
 from tests.support.objects import get_or_none, put
 
 WAITS = ("retirement_waits", ["await_handover", "give_up_copy"])
@@ -212,5 +213,34 @@ def test_it_waits_if_it_has_set_rows_aside_too_often():
         await change(run, (1,))
         await fast_forward(1500)
         await check_waiting(run, operator, blocks)
+
+    play_with_owner(drive)
+
+
+def test_a_newer_layout_with_one_copy_needs_the_copy_too():
+    async def drive(run, operator):
+        old, new = run.cluster.nodes
+        await retire_without_room(run, operator)
+        blocks = set(stored_blocks(old))
+        await operator.ask(
+            1, "UpdateClusterLayout", {"roles": [role_change(new) | {"tags": ["a"]}]}
+        )
+        await operator.ask(1, "ApplyClusterLayout", {"version": 3})
+        await fast_forward(1500)
+        await check_waiting(run, operator, blocks)
+
+    play_with_owner(drive)
+
+
+def test_a_box_that_reported_its_handover_without_a_copy_takes_one_at_the_end():
+    """0.6.0 reports it first, and the box may be updated before the layout change ends."""
+
+    async def drive(run, operator):
+        old = run.cluster.nodes[0]
+        await store_many_and_withhold_half(run)
+        old.running.layout.before_last_handover = AsyncMock()
+        await change(run, (1,))
+        await run.cluster.until(lambda: history(old).floor == 2)
+        assert await set_aside_files(old, run.bucket) == MANY
 
     play_with_owner(drive)
