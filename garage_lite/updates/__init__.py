@@ -13,6 +13,7 @@ decides how to continue.
 
     manifest    the signed manifest and the compatibility checks
     feed        the signed list of releases, and the changes of the publisher's keys
+    peers       whether a release would cut this node off from a peer
     freshness   recognizes a list that is old or has expired
     key         the public keys that verify updates, and the address of releases
     settings    the owner's choice about automatic updates

@@ -175,16 +175,25 @@ def _releases(entries: list[Any]) -> tuple[Listed, ...]:
     return tuple(sorted(found, key=lambda each: version_key(each.manifest.version)))
 
 
+def installable(
+    releases: Sequence[Listed], installed: InstalledVersion, built_in: Sequence[str]
+) -> list[Listed]:
+    """Return the releases that this program can verify and update to, in their order."""
+    found = []
+    for release in releases:
+        with contextlib.suppress(UpdateRefused):
+            select_artifact(UpdateHeader(release.manifest, "", 0), installed)
+            if is_signed_with(release.header, *built_in):
+                found.append(release)
+    return found
+
+
 def next_release(
     releases: Sequence[Listed], installed: InstalledVersion, built_in: Sequence[str]
 ) -> Listed | None:
     """Return the newest release that this program can verify and update to."""
-    for release in reversed(releases):
-        if is_signed_with(release.header, *built_in):
-            with contextlib.suppress(UpdateRefused):
-                select_artifact(UpdateHeader(release.manifest, "", 0), installed)
-                return release
-    return None
+    found = installable(releases, installed, built_in)
+    return found[-1] if found else None
 
 
 def day_of(time_s: int) -> str:

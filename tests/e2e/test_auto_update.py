@@ -5,11 +5,13 @@ import json
 import pytest
 from playwright.sync_api import expect
 
+from tests.cluster.processes import process_cluster
 from tests.e2e.appliance import Appliance
-from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, opened, picture
+from tests.e2e.browser import NAME, PASSWORD, check_accessible, check_fits, confirm, opened, picture
+from tests.e2e.conftest import ConsoleNode
 from tests.e2e.overview_page import problem
-from tests.updates.programs import NEW, OLD, make_program
-from tests.updates.releases import serving_releases
+from tests.updates.programs import NEW, OLD, Member, make_program, make_update
+from tests.updates.releases import NO_ALERT_DELAY, serving_releases
 
 pytestmark = pytest.mark.timeout(600)
 NO_NIGHT = {"services/auto_update/rules.py": [("range(2, 5)", "range(0)")]}
@@ -87,3 +89,59 @@ def test_the_owner_agrees_and_hears_of_a_release_and_of_its_failure(browser, tmp
             assert "update_failed" not in box.cli("json-api", "ListClusterTroubles")
         finally:
             box.stop()
+
+
+class ClusterBox(Member, ConsoleNode):
+    """A node of a cluster, with its console."""
+
+
+def test_the_owner_learns_which_box_is_too_old_and_can_update_without_it(
+    browser, tmp_path, monkeypatch
+):
+    def open_settings(page):
+        page.context.add_cookies([{"name": "gl_s", "value": session, "url": box.url}])
+        page.goto(f"{box.url}/#/settings/system")
+
+    monkeypatch.setattr("tests.cluster.machines.can_make_namespaces", lambda: False)
+    with (
+        serving_releases() as releases,
+        process_cluster(tmp_path, 2, 2, kind=ClusterBox) as cluster,
+    ):
+        new = make_program(tmp_path / "new", NEW)
+        releases.publish(new, NEW, since=OLD)
+        update = make_update(new, NEW, since=OLD)
+        box, older = cluster.nodes
+        box.install(make_program(tmp_path / "old", OLD, {**releases.built_in(), **NO_ALERT_DELAY}))
+        older.install(make_program(tmp_path / "older", "0.0.9"))
+        cluster.start()
+        box.apply_layout(2, older.role("zone1") | {"tags": ["attic"]})
+        session, name = box.claim(), f"attic ({older.id()[:16]})"
+        box.cli("auto-update", "set", "install")
+        cluster.until(lambda: "update_failed" in str(box.asked("ListClusterTroubles")))
+
+        with opened(browser, locale="fr-FR") as (page, _):
+            open_settings(page)
+            expect(page.get_by_text(f"mais {name} a indiqué la 0.0.9")).to_be_visible()
+            look(page, "updates-old-peer-fr")
+        with opened(browser) as (page, watched):
+            open_settings(page)
+            card = page.locator("section", has_text="Automatic updates")
+            expect(card).to_contain_text(f"{name} last reported 0.0.9. Update that box")
+            expect(card.get_by_role("button", name="Install now")).to_have_count(0)
+            watched.tolerated += ["status of 400", "net::ERR_"]
+            page.get_by_test_id("update").set_input_files(update)
+            expect(page.get_by_text(f"{name} runs 0.0.9. Update that box first")).to_be_visible()
+            look(page, "updates-old-peer")
+            page.goto(f"{box.url}/#/overview")
+            expect(problem(page, "can’t update itself")).to_contain_text(name)
+            look(page, "updates-old-peer-overview")
+
+            # Without its peer the box has no quorum, and still takes the file and passes its trial.
+            older.stop()
+            cluster.until(lambda: box.connections() == 0)
+            page.goto(f"{box.url}/#/settings/system")
+            page.get_by_test_id("update").set_input_files(update)
+            confirm(page.get_by_role("dialog"), "Install")
+            expect(page.get_by_text(f"Restarting with version {NEW}")).to_be_visible()
+            page.goto("about:blank")
+        cluster.until(lambda: box.version() == NEW)

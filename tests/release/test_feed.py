@@ -7,14 +7,9 @@ from tests.packaging.stand_ins import Publishing, gnupg
 from tests.release.archives import PREVIOUS_RELEASE, version_of
 from tests.support.waiting import until
 from tests.updates.programs import KEY, QUICK, ROOT, Box, make_program
-from tests.updates.releases import serving_releases
+from tests.updates.releases import SOON, serving_releases
 
 pytestmark = [pytest.mark.tier("slow"), pytest.mark.timeout(900)]
-AT_ANY_HOUR = {
-    "services/auto_update/rules.py": [("range(2, 5)", "range(24)")],
-    "services/auto_update/service.py": [("TURN_SECONDS: Final = 60", "TURN_SECONDS: Final = 1")],
-    "core/workers/runtime/scheduler.py": [("= 10.0", "= 0.2")],
-}
 
 
 @pytest.fixture
@@ -30,7 +25,7 @@ def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, rele
             ('SECOND_KEY: Final = ""', f'SECOND_KEY: Final = "{offline}"'),
             ('URL: Final = ""', f'URL: Final = "{server.url}"'),
         ]
-        changes = {**QUICK, **AT_ANY_HOUR, "updates/key.py": built_in}
+        changes = {**QUICK, **SOON, "updates/key.py": built_in}
         return make_program(file, version, changes, tree=tree)
 
     def write_program(file, settings):

@@ -15,6 +15,14 @@ from garage_lite.updates.feed import DAY_SECONDS, FEED_MAGIC, KEYS_MAGIC, Keys
 from garage_lite.updates.manifest import MANIFEST_NAME, signed_header
 from tests.updates.programs import KEY, QUICK, Changes, manifest_of
 
+SOON = {
+    "services/auto_update/rules.py": [("range(2, 5)", "range(24)"), ("= 300", "= 0")],
+    "services/auto_update/service.py": [("TURN_SECONDS: Final = 60", "TURN_SECONDS: Final = 1")],
+    "core/workers/runtime/scheduler.py": [("= 10.0", "= 0.2")],
+}
+"""Source changes with which a node installs at any hour, and takes its turn at once."""
+NO_ALERT_DELAY = {"core/health/kinds.py": [("SECONDS: Final = 3600", "SECONDS: Final = 0")]}
+
 
 def keys(*secrets) -> Keys:
     return Keys(*(bytes(each.verify_key).hex() for each in secrets))

@@ -4,20 +4,30 @@ runs.
 
 from __future__ import annotations
 
+import asyncio
 import os
 from typing import Final
 
 from garage_lite import __version__
-from garage_lite.cli.shell.context import CommandFailed, Context
+from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.run import with_node
 from garage_lite.config import find_config_file
 from garage_lite.config.outgoing import configure_command
 from garage_lite.core.disk.fs.attributes import give_to
+from garage_lite.core.errors import GarageLiteError, UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
+from garage_lite.core.text.normalize import printable
 from garage_lite.system import SystemClock, pause
 from garage_lite.updates.feed import Keys, day_of, is_feed, next_release, read_feed, split_feed
 from garage_lite.updates.install import Installation
 from garage_lite.updates.key import PUBLIC_KEY, SECOND_KEY
-from garage_lite.updates.manifest import InstalledVersion, read_header, select_artifact
+from garage_lite.updates.manifest import (
+    InstalledVersion,
+    ReleaseManifest,
+    read_header,
+    select_artifact,
+)
+from garage_lite.updates.peers import PeerVersion, peer_name, readable_version, require_no_old_peer
 from garage_lite.updates.plan import UpdateRecord, UpdateStage
 from garage_lite.updates.program import (
     RESTART_SIGNAL,
@@ -30,11 +40,13 @@ from garage_lite.updates.program import (
     require_runnable,
 )
 from garage_lite.updates.sources import UpdateSource
+from garage_lite.web.admin.api import ops
 
 OUTCOME_SECONDS_MAX: Final = 300.0
 """Allows for the old version to stop, the new one to start or time out, and the old one to
 restart."""
 _POLL_SECONDS: Final = 0.2
+_STATUS_SECONDS: Final = 15.0
 
 
 def update(context: Context) -> None:
@@ -54,7 +66,14 @@ def update(context: Context) -> None:
                 "to it."
             )
             return
-        version = _download(context, installation, node)
+        release = _download(context, installation, node)
+        version = release.version
+        if node is not None:
+            try:
+                require_no_old_peer(_ask_for_peers(context), version, release.since)
+            except UpdateRefused:
+                installation.clear(in_use=node.file)
+                raise
         installation.create_record(
             UpdateRecord(version, by_command=node is not None and node.user != os.geteuid())
         )
@@ -98,9 +117,11 @@ def _next_header(content: bytes, installed: InstalledVersion) -> bytes:
     return listed.header
 
 
-def _download(context: Context, installation: Installation, node: NodeProcess | None) -> str:
+def _download(
+    context: Context, installation: Installation, node: NodeProcess | None
+) -> ReleaseManifest:
     """Download the update next to the program, check its signature and that it starts, and return
-    its version."""
+    its manifest."""
     source = UpdateSource(context.values["source"])
     if source.is_url:
         configure_command(find_config_file(context.flags), context.environ)
@@ -120,7 +141,30 @@ def _download(context: Context, installation: Installation, node: NodeProcess | 
         finally:
             download.close()
     require_runnable(path, version)
-    return version
+    return head.manifest
+
+
+def _ask_for_peers(context: Context) -> list[PeerVersion]:
+    """Return none if the node can't be asked, because the update may be the remedy for that."""
+    try:
+        return asyncio.run(with_node(_peers, context))
+    except (CommandFailed, GarageLiteError) as error:
+        print(f"The versions of other nodes were not checked: {printable(str(error))}")
+        return []
+
+
+async def _peers(context: Context, api: Api) -> list[PeerVersion]:
+    status = await api.call(ops.GetClusterStatus({"details": True}), _STATUS_SECONDS)
+    return [
+        PeerVersion(
+            name=printable(peer_name(node["id"], node["hostname"])),
+            version=readable_version(node["garageVersion"]),
+            is_connected=node["isUp"],
+            has_role=node["role"] is not None,
+        )
+        for node in status["nodes"]
+        if node["id"] != api.node
+    ]
 
 
 def _await_outcome(installation: Installation, version: str) -> None:

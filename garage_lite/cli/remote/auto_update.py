@@ -47,6 +47,8 @@ async def install(context: Context, api: Api) -> int:
     version = found["available"]["version"]
     await api.on_node(ops.InstallUpdate({"version": version}))
     print(f"The node will install version {version}. See `garage-lite auto-update status`.")
+    if problem := found["available"].get("peerProblem"):
+        print(f"It waits for another node. {printable(problem)}")
     return 0
 
 
@@ -73,7 +75,9 @@ def _print_status(context: Context, found: UpdateStatus) -> int:
             *(_system_rows(system) if system else ()),
         ]
     )
-    if found["waitingFor"]:
+    if release and (problem := release.get("peerProblem")):
+        print(printable(problem))
+    elif found["waitingFor"]:
         print(translate("en", f"update.wait_{found['waitingFor']}"))
     elif found["updating"] and not (system and system["kernelOnTrial"]):
         print(translate("en", "update.running"))

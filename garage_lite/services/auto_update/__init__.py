@@ -3,7 +3,7 @@
 updater     the one update that is being received or installed
 rules       which release may be installed, and when
 client      the HTTP requests
-cluster     asks the nodes whether this one may restart
+cluster     the other nodes' versions, and whether this one may restart
 service     the scheduled jobs
 operations  the admin operations and the health conditions, also for a flashed box's system
 """

@@ -24,6 +24,7 @@ from garage_lite.updates.manifest import (
 
 if TYPE_CHECKING:
     from garage_lite.updates.feed import Listed
+    from garage_lite.updates.peers import PeerVersion
     from garage_lite.web.admin.api.updates import UpdateStatus
 
 NIGHT_HOURS: Final = range(2, 5)
@@ -40,6 +41,8 @@ class Wait(StrEnum):
     UNHEALTHY = "unhealthy"
     OTHER_UPDATE = "other_update"
     FAILED_ELSEWHERE = "failed_elsewhere"
+    OLD_PEER = "old_peer"
+    """A peer is not known to be new enough for the release (updates/peers.py)."""
     STARTED = "started"
     """This and the next two only put off the restart for a system update."""
     JOB = "job"
@@ -51,6 +54,8 @@ class Release(NamedTuple):
 
     version: str
     date: str
+    since: str
+    header: bytes
     product: Artifact | None
     """None if this node can't install the release. `refusal` then says why."""
     refusal: str | None = None
@@ -62,11 +67,30 @@ def newer_release(
     manifest = listed.manifest
     if version_key(manifest.version) <= version_key(installed.version):
         return None
+    release = Release(manifest.version, manifest.date, manifest.since, listed.header, None)
     try:
         product = select_artifact(read_header(listed.header, *built_in), installed)
     except UpdateRefused as refused:
-        return Release(manifest.version, manifest.date, None, refusal=refused.message)
-    return Release(manifest.version, manifest.date, product)
+        return release._replace(refusal=refused.message)
+    return release._replace(product=product)
+
+
+def choose_release(
+    offers: Sequence[Release], peers: Sequence[PeerVersion], requested: str
+) -> Release | None:
+    """Return the one to install next. `offers` has the newest last.
+
+    That is the `requested` version, or else the newest for which no peer is known to be too old. If
+    there is none, it is the oldest, which asks the least of the peers. The oldest node of a cluster
+    can always take its next step, so the nodes never wait for each other in a circle.
+    """
+    for release in offers:
+        if release.version == requested:
+            return release
+    for release in reversed(offers[1:]):
+        if not any(peer.is_older_than(release.since) for peer in peers):
+            return release
+    return offers[0] if offers else None
 
 
 def is_night(now_ms: int, utc_offset_ms: int) -> bool:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypedDict
 from garage_lite import __version__
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import StorageFailed, UpdateLacksSpace, UpdateRefused
+from garage_lite.core.health.kinds import OUTAGE_SECONDS
 from garage_lite.core.limits import KIB
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.ports import Clock, Entropy, Files
@@ -23,13 +24,20 @@ from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
 from garage_lite.services.auto_update import client
-from garage_lite.services.auto_update.rules import Release, Wait, is_night, newer_release
+from garage_lite.services.auto_update.rules import (
+    Release,
+    Wait,
+    choose_release,
+    is_night,
+    newer_release,
+)
 from garage_lite.services.auto_update.updater import Updater
 from garage_lite.system import offset_ms
 from garage_lite.updates import key, package
-from garage_lite.updates.feed import next_release, read_feed
+from garage_lite.updates.feed import installable, read_feed
 from garage_lite.updates.freshness import Seen, Stale, Staleness, judge, load_seen, save_seen
 from garage_lite.updates.manifest import PROGRAM, InstalledVersion
+from garage_lite.updates.peers import peer_problem
 from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
@@ -89,6 +97,8 @@ class Failures(NamedTuple):
     check_problem: str | None = None
     install_version: str | None = None
     install_problem: str | None = None
+    peer_problem: str | None = None
+    """Which peer has held an installation back for long."""
 
     def after_good_check(self) -> Failures:
         return self._replace(failing_since_ms=None, checked_ms=None, check_problem=None)
@@ -130,9 +140,9 @@ def save_failures(files: Files, directory: str, failures: Failures) -> None:
 
 
 class Checked(NamedTuple):
-    release: Release | None
-    """The release to install next. An older list offers none, because it may be withdrawn."""
-    header: bytes
+    offers: list[Release]
+    """The releases that this node can install, with the newest last, or else the newest with its
+    refusal. An older list offers none, because they may be withdrawn."""
     stale: Stale | None
 
 
@@ -157,10 +167,11 @@ class Checker:
         if self._seen != self._saved:
             await self._save(self._seen)
         if stale and stale.kind is Staleness.OLDER:
-            return Checked(None, b"", stale)
+            return Checked([], stale)
         built_in = (key.PUBLIC_KEY, key.SECOND_KEY)
-        listed = next_release(feed.releases, installed, built_in) or feed.releases[-1]
-        return Checked(newer_release(listed, installed, built_in), listed.header, stale)
+        listed = installable(feed.releases, installed, built_in) or [feed.releases[-1]]
+        found = (newer_release(each, installed, built_in) for each in listed)
+        return Checked([release for release in found if release], stale)
 
     async def _save(self, seen: Seen) -> None:
         """A full disk must not hide a release. The next check tries again."""
@@ -189,10 +200,11 @@ class AutoUpdate:
         self._scheduler = Scheduler(runner, self._next_job)
         self._saving = asyncio.Lock()
         self._settings, self._is_damaged = UpdateSettings(), False
+        self._offers: list[Release] | None = None
+        """None until a check has succeeded."""
         self._release: Release | None = None
         self._last_offered: Release | None = None
         """Differs from `_release` while the server sends an older list."""
-        self._header = b""
         self._checker = Checker(updater.files, updater.directory)
         self._stale: Stale | None = None
         self._checked_ms: int | None = None
@@ -201,6 +213,7 @@ class AutoUpdate:
         self._requested = ""
         """The version that the owner has asked to install."""
         self._wait: Wait | None = None
+        self._held_back_since_s: float | None = None
         self._failed: tuple[str, str] | None = None
         self._error: str | None = None
         self._failed_checks = self._failed_attempts = 0
@@ -240,7 +253,13 @@ class AutoUpdate:
             return self._stale.message
         if self._settings.mode == "install" and self._release and self._release.refusal:
             return self._release.refusal
-        return self._failures.check_problem or self._failures.install_problem
+        failures = self._failures
+        return failures.check_problem or failures.peer_problem or failures.install_problem
+
+    def _peer_problem(self, release: Release) -> str | None:
+        if release.refusal:
+            return None
+        return peer_problem(self._updater.peers(), release.version, release.since)
 
     def _overdue_trial(self) -> str | None:
         return NOT_FINAL if self._is_on_trial() and self._after() >= self._final_by_s else None
@@ -272,12 +291,14 @@ class AutoUpdate:
         if failed := self._failure():
             found["failed"] = {"version": failed[0], "why": failed[1]}
         if release := self._release:
-            wait = (self._wait_unless_requested() or self._wait) if self._wants(release) else None
-            found["waitingFor"] = wait and wait.value
+            problem = self._peer_problem(release)
+            wait = Wait.OLD_PEER if problem else self._wait_unless_requested() or self._wait
+            found["waitingFor"] = wait.value if wait and self._wants(release) else None
             found["available"] = {
                 "version": release.version,
                 "date": release.date,
                 "refusal": release.refusal,
+                "peerProblem": problem,
             }
         return found
 
@@ -359,30 +380,52 @@ class AutoUpdate:
 
     async def _next_job(self, trusted_now_ms: int | None) -> Job | float:
         self._failed = await asyncio.to_thread(self._updater.last_failure)
+        if self._offers:
+            self._choose(self._offers)  # The peers' versions change between checks.
+        await self._note_peer_problem()
         now_s, release = self._after(), self._release
         if self._is_checking or (self._settings.mode != "off" and now_s >= self._check_at_s):
             self._is_checking = True
             return Job("Update check", self._check, self._end_check)
         is_due = now_s >= self._install_at_s and not self._wait_unless_requested()
-        if release and is_due and self._wants(release):
+        if release and is_due and self._wants(release) and not self._peer_problem(release):
             work = partial(self._install, release)
             return Job("Update", work, self._end_install, expected=(OSError,))
         return POLL_SECONDS
 
+    async def _note_peer_problem(self) -> None:
+        """Report a peer only after a while, because it may be about to update by itself."""
+        if self._offers is None:
+            return  # What was reported before a restart lasts until the release is known again.
+        release, now_s = self._release, self._after()
+        problem = self._peer_problem(release) if release and self._wants(release) else None
+        if problem is None:
+            self._held_back_since_s = None
+        elif self._held_back_since_s is None:
+            self._held_back_since_s = now_s
+        since_s = self._held_back_since_s
+        is_early = since_s is not None and now_s - since_s < OUTAGE_SECONDS
+        if not is_early and problem != self._failures.peer_problem:
+            self._failures = self._failures._replace(peer_problem=problem)
+            await self._save_failures()
+
     async def _check(self) -> None:
         form = self._updater.method().form
         installed = InstalledVersion(__version__, FORMAT, own_architecture(), form)
-        found, header, stale = await self._checker.check(installed, self._runner.trusted_now_ms())
-        if found and form == PROGRAM:
+        offers, stale = await self._checker.check(installed, self._runner.trusted_now_ms())
+        if offers and form == PROGRAM:
             try:
                 await asyncio.to_thread(require_replaceable)
             except UpdateRefused as refused:
-                found = found._replace(product=None, refusal=found.refusal or refused.message)
-        if not (stale and stale.kind is Staleness.OLDER):
-            self._note_offer(found)
+                newest = offers[-1]
+                offers = [newest._replace(product=None, refusal=newest.refusal or refused.message)]
+        if stale and stale.kind is Staleness.OLDER:
+            self._release = None
+        else:
+            self._choose(offers)
         if self._stale and not stale and self._error == self._stale.message:
             self._error = None
-        self._release, self._header, self._stale = found, header, stale
+        self._offers, self._stale = offers, stale
         if stale:
             self._set_error(stale.message)
             self._check_at_s = self._after(RETRY_SECONDS)
@@ -392,8 +435,9 @@ class AutoUpdate:
                 self._failures.after_good_check(),
             )
 
-    def _note_offer(self, found: Release | None) -> None:
-        """Requests and failed attempts apply to one release."""
+    def _choose(self, offers: list[Release]) -> None:
+        """Choose the release to install next. Requests and failed attempts apply to one release."""
+        self._release = found = choose_release(offers, self._updater.peers(), self._requested)
         is_same_version = found and found.version == self._failures.install_version
         if not is_same_version or self._last_offered not in (None, found):
             self._failures = self._failures.without_install_problem()
@@ -430,7 +474,7 @@ class AutoUpdate:
             download = await asyncio.to_thread(method.start_receiving, product, version)
             path = await client.fetch_product(key.RELEASE_URL, product.name, download)
             try:
-                await asyncio.to_thread(method.finish_receiving, path, version, self._header)
+                await asyncio.to_thread(method.finish_receiving, path, version, release.header)
             except UpdateLacksSpace:
                 raise
             except UpdateRefused as refused:
@@ -465,7 +509,7 @@ class AutoUpdate:
     async def _has_turn(self, release: Release) -> bool:
         # The owner may repeat a version that has failed here, whatever it did on other nodes.
         self._wait = await self._reason_to_wait(None if self._failure() else release.version)
-        return self._wait is None and self._wants(release)
+        return self._wait is None and self._wants(release) and not self._peer_problem(release)
 
     async def _end_install(self, state: JobState, error: str | None) -> None:
         if error and self._is_installing:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
@@ -31,6 +31,7 @@ from garage_lite.updates.manifest import (
     PROGRAM,
     Artifact,
     InstalledVersion,
+    ReleaseManifest,
     UpdateHeader,
     is_header_complete,
     is_signed_with,
@@ -38,6 +39,7 @@ from garage_lite.updates.manifest import (
     select_artifact,
     version_key,
 )
+from garage_lite.updates.peers import PeerVersion, require_no_old_peer
 from garage_lite.updates.plan import UpdateRecord, UpdateStage
 from garage_lite.updates.program import (
     CONTAINER_DIRECTORY,
@@ -145,16 +147,18 @@ class Updater:
         clock: Clock,
         privileged: PrivilegedClient | None,
         is_stopping: Callable[[], bool],
+        peers: Callable[[], Sequence[PeerVersion]],
     ) -> None:
         """`directory` holds the update settings, and a package that waits to be installed.
-        `is_stopping` returns whether the process has begun to shut down."""
-        self._is_stopping = is_stopping
+        `is_stopping` returns whether the process has begun to shut down. `peers` returns none while
+        the node does not run."""
+        self._is_stopping, self.peers = is_stopping, peers
         self.files, self.directory, self._privileged = files, directory, privileged
         self._runner = WorkerRunner(clock, bool)
         self.lock = asyncio.Lock()
         """Held while an update is being received or installed."""
-        self._uploaded = ""
-        """The version of an uploaded update that is complete and correctly signed."""
+        self._uploaded: ReleaseManifest | None = None
+        """That of an uploaded update that is complete and correctly signed."""
         self._failed: tuple[str, str] | None = None
         """The last version that failed before its trial, and the reason."""
 
@@ -210,7 +214,7 @@ class Updater:
 
     def forget_upload(self) -> None:
         """Call this before another file takes its place."""
-        self._uploaded = ""
+        self._uploaded = None
 
     async def install(self, version: str) -> str | None:
         """Install a received version, or return and record why that failed. The caller holds
@@ -240,7 +244,7 @@ class Updater:
             "takesUpdates": method is not None and bool(key.PUBLIC_KEY or key.SECOND_KEY),
             "goesBack": method is not None,
             **_advice(method),
-            "ready": self._uploaded or None,
+            "ready": self._uploaded.version if self._uploaded else None,
             "failed": failed and {"version": failed[0], "why": failed[1]},
         }
 
@@ -254,8 +258,9 @@ class Updater:
             )
         async with self.lock:
             self.forget_upload()
-            head = await _receive(read, method, await asyncio.to_thread(self._replaced_keys))
-            self._uploaded = head.manifest.version
+            replaced_keys = await asyncio.to_thread(self._replaced_keys)
+            head = await _receive(read, method, replaced_keys, self.peers())
+            self._uploaded = head.manifest
         return head
 
     def _replaced_keys(self) -> set[str]:
@@ -266,17 +271,19 @@ class Updater:
         return {each for keys in earlier for each in keys} - {*current}
 
     async def start_install(self, version: object) -> None:
-        """Install the uploaded version in the background. Raises AdminError for any other."""
+        """Install the uploaded version in the background. Raises AdminError for any other, or
+        UpdateRefused."""
         uploaded = self._uploaded
-        if not uploaded or version != uploaded or self.lock.locked():
+        if not uploaded or version != uploaded.version or self.lock.locked():
             raise bad_request(coded("update.not_uploaded", "that version was not uploaded"))
+        require_no_old_peer(self.peers(), uploaded.version, uploaded.since)
         self.forget_upload()
 
         async def work() -> None:
-            await self.install(uploaded)
+            await self.install(uploaded.version)
 
         await self.lock.acquire()
-        self._runner.start_job(Job("Update", work, partial(self._end_install, uploaded)))
+        self._runner.start_job(Job("Update", work, partial(self._end_install, uploaded.version)))
 
     async def _end_install(self, version: str, state: JobState, error: str | None) -> None:
         if error is not None:
@@ -293,7 +300,10 @@ def _advice(method: UpdateMethod | None) -> dict[str, str]:
 
 
 async def _receive(
-    read: Callable[[], Awaitable[bytes]], method: UpdateMethod, replaced_keys: set[str]
+    read: Callable[[], Awaitable[bytes]],
+    method: UpdateMethod,
+    replaced_keys: set[str],
+    peers: Sequence[PeerVersion],
 ) -> UpdateHeader:
     beginning = b""
     while not is_header_complete(beginning) and (more := await read()):
@@ -309,6 +319,7 @@ async def _receive(
     if not head.embedded_name:
         raise UpdateRefused("This file only describes an update. Choose the larger file.")
     version = head.manifest.version
+    require_no_old_peer(peers, version, head.manifest.since)
     receiver = await asyncio.to_thread(method.start_receiving, product, version)
     try:
         data = beginning[head.length :]

@@ -3,9 +3,7 @@
 import errno
 import re
 import subprocess
-from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from unittest import mock
 
 import pytest
@@ -14,75 +12,16 @@ from nacl.signing import SigningKey
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import StorageFailed, UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
-from garage_lite.core.workers.runtime.job import Job
-from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.privileged.protocol import Refused
 from garage_lite.services.auto_update import service, updater
 from garage_lite.services.auto_update.rules import Wait, wait_for_peers
-from garage_lite.system import SystemEntropy
 from garage_lite.updates import freshness, key, package, program, trial
 from garage_lite.updates.manifest import MANIFEST_NAME, signed_header
 from garage_lite.updates.program import InstallKind, require_runnable
+from tests.services.auto_update.box import release, serve
 from tests.support.waiting import until_async
 from tests.updates.programs import KEY, make_update, manifest_of
-from tests.updates.releases import key_change, keys, serving_releases, signed_feed
-
-
-class Box:
-    """A packaged node, which is also its own clock. It starts at 03:00 UTC."""
-
-    def __init__(self, directory, releases):
-        self.directory, self.releases = directory, releases
-        self.hours, self.is_sane, self.waits, self.installed = 3, True, [], []
-
-    def now_ms(self):
-        return self.hours * 3_600_000
-
-    def monotonic_us(self):
-        return self.now_ms() * 1000
-
-    async def restart(self):
-        async def reason_to_wait(version):
-            assert self.updater.lock.locked(), "the peers must see the update first"
-            return self.waits.pop(0) if self.waits else None
-
-        async def call(operation):
-            self.installed.append((self.directory / package.PACKAGE_FILE).read_text())
-
-        self.privileged = SimpleNamespace(path=str(self.directory), call=call)
-        self.updater = updater.Updater(
-            LocalFiles(), str(self.directory), self, self.privileged, lambda: False
-        )
-        runner = WorkerRunner(self, lambda: self.is_sane)
-        self.service = await service.AutoUpdate(
-            self.updater, self, SystemEntropy(), runner, reason_to_wait, package.is_on_trial
-        ).start()
-        await self.service.stop()
-
-    def publish(self, version, **changes):
-        (self.directory / "new.deb").write_text(version)
-        self.releases.publish(self.directory / "new.deb", version, **changes)
-
-    async def after(self, hours=0):
-        self.hours += hours
-        while isinstance(job := await self.service._next_job(None), Job):
-            await job.run()
-        return self.service.status()
-
-
-@pytest.fixture
-async def box(tmp_path, monkeypatch):
-    with serving_releases() as releases:
-        monkeypatch.setattr(key, "PUBLIC_KEY", bytes(SigningKey(b"l" * 32).verify_key).hex())
-        monkeypatch.setattr(key, "SECOND_KEY", bytes(KEY.verify_key).hex())
-        monkeypatch.setattr(key, "RELEASE_URL", releases.url)
-        monkeypatch.setattr(package, "STATE_DIRECTORY", str(tmp_path))
-        monkeypatch.setattr(updater, "installed_as", lambda: InstallKind.FOLDER)
-        found = Box(tmp_path, releases)
-        await found.restart()
-        await found.service.change("install", 0)
-        found.publish("99.0")
-        yield found
+from tests.updates.releases import key_change, keys
 
 
 async def test_it_looks_daily_and_says_nothing_about_itself(box):
@@ -179,19 +118,6 @@ async def test_a_withdrawn_or_foreign_release_is_not_installed(box):
 EVERYDAY, NEXT = SigningKey(b"l" * 32), SigningKey(b"n" * 32)
 """The box has EVERYDAY as its first key, and KEY as its offline key."""
 HALF_A_YEAR = 180 * 24
-
-
-def release(box, version, signer=KEY, **changes):
-    file = box.directory / f"{version}.deb"
-    file.write_text(version)
-    box.releases.files[file.name] = version.encode()
-    return signed_header(replace(manifest_of(file, version), **changes), signer)
-
-
-def serve(box, *headers, signer=KEY, **members):
-    content = signed_feed(headers, signer, box.now_ms() // 1000, **members)
-    box.releases.files[MANIFEST_NAME] = content
-    return content
 
 
 async def test_an_older_list_is_reported_after_a_restart_until_the_cache_recovers(box):

@@ -42,7 +42,7 @@ class Box(System):
         self.cluster_wait, self.peers = None, []
         self.runner = WorkerRunner(self, lambda: self.is_sane)
         self.node = SimpleNamespace(workers=self)
-        self.updater = Updater(LocalFiles(), str(root), self, None, lambda: False)
+        self.updater = Updater(LocalFiles(), str(root), self, None, lambda: False, list)
         change_utc_offset(LocalFiles(), str(root), 0)
         self.start()
 

@@ -14,6 +14,8 @@ class UpdateStatusAvailable(TypedDict):
     """Its release date"""
     refusal: str | None
     """Why this node cannot install it"""
+    peerProblem: NotRequired[str | None]
+    """Which other node is not known to be new enough for it, and what to do"""
 
 
 class UpdateStatusFailed(TypedDict):
@@ -81,7 +83,7 @@ class UpdateStatus(TypedDict):
     requested: bool
     """Whether InstallUpdate is pending"""
     waitingFor: str | None
-    """night, clock, backup, unhealthy, other_update or failed_elsewhere"""
+    """night, clock, backup, unhealthy, other_update, failed_elsewhere or old_peer"""
     updating: bool
     """Whether the node is asking for its turn, downloading, installing, stopping or on trial"""
     failed: UpdateStatusFailed | None

@@ -54,13 +54,14 @@ function releasePage(releaseUrl, version) {
 }
 
 function Release({ status: { releaseUrl, available, waitingFor, updating, requested, error }, reload }) {
-  const { version, refusal } = available;
+  const { version, refusal, peerProblem } = available;
   const [confirming, setConfirming] = useState(false);
   const install = ({ password }) => onNode("self", "InstallUpdate", { version }, password);
   const isBusy = updating || (requested && !error);
-  const note = refusal ? serverText(refusal) : waitingFor ? t(`update.wait_${waitingFor}`)
+  const obstacle = refusal ?? peerProblem;
+  const note = obstacle ? serverText(obstacle) : waitingFor ? t(`update.wait_${waitingFor}`)
     : isBusy && t("update.running");
-  const button = !refusal && !isBusy && html`<button class="button small" onClick=${() => setConfirming(true)}>${t("update.now")}</button>`;
+  const button = !obstacle && !isBusy && html`<button class="button small" onClick=${() => setConfirming(true)}>${t("update.now")}</button>`;
   const changes = html`<a href=${releasePage(releaseUrl, version)} target="_blank" rel="noreferrer">${t("update.changes")}</a>`;
   return html`<${Notice} action=${button}>${t("alert.update_available.text", { version })} ${note} ${changes}<//>
     ${confirming && html`<${FormDialog} title=${t("update.ready", { version })} action=${t("update.start")} close=${() => setConfirming(false)} submit=${install} reload=${reload}>
