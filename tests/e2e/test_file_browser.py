@@ -22,6 +22,7 @@ from tests.e2e.browser import (
 from tests.e2e.client import Client
 from tests.e2e.files_page import from_entry_menu, from_header_menu, header, menu_items
 from tests.support.waiting import until
+from tests.web.console.folder_jobs import run_job
 
 JULY = 1_752_494_400
 
@@ -230,7 +231,7 @@ def test_a_folder_keeps_its_dates_and_a_move_is_no_deletion(page, node, client, 
     client.ask("POST", "/v2/SetBucketVersioning", {"bucketId": bucket, "enabled": True})
     page.get_by_test_id("folder").set_input_files(folder)
     until(lambda: len(client.ask("GET", at, prefix="july/IMG")["objects"]) == 2)
-    client.ask("POST", f"{at}/move", {"items": [{"from": "july/", "to": "summer/"}]})
+    run_job(client, at, "move", "july/", "summer/")
     listed = client.ask("GET", f"{at}/sorted", folder="summer/")["entries"]
     assert [each["modified"] for each in listed] == [JULY * 1000] * 2
     with zipfile.ZipFile(io.BytesIO(client.call("GET", f"{at}/zip").body)) as archive:

@@ -13,6 +13,7 @@ from playwright.sync_api import expect
 from tests.e2e.backup_pages import look, press
 from tests.e2e.browser import PASSWORD, confirm, more_options, picture
 from tests.support.waiting import until
+from tests.web.console.folder_jobs import run_job
 from tests.web.console.visitor import Visitor, with_space
 
 NUMBERS = count()
@@ -99,8 +100,7 @@ def test_only_the_user_answers_an_alert_that_the_node_leaves_open(page, node):
 @pytest.mark.parametrize("has_backup", [False, True])
 def test_the_files_of_a_renamed_folder_are_found(page, node, tmp_path, has_backup):
     accident = Accident(page, node, has_backup and tmp_path / "usb")
-    items = {"items": [{"from": "docs/", "to": "locked/"}]}
-    accident.owner.ask("POST", f"/api/objects/{accident.id}/move", items)
+    run_job(accident.owner, f"/api/objects/{accident.id}", "move", "docs/", "locked/")
     accident.undo()
     see(page, "Source: The bin", "docs/a")
     confirm(page, "Restore now")

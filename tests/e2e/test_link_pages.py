@@ -17,6 +17,7 @@ from tests.release.nodes import request
 from tests.support.requirements import require_programs
 from tests.support.thumbnail_images import jpeg
 from tests.support.waiting import until
+from tests.web.console.folder_jobs import run_job
 from tests.web.console.visitor import with_space
 
 BROWSER = {"Accept": "text/html,application/xhtml+xml"}
@@ -157,7 +158,7 @@ def test_a_member_s_links_show_no_login_name_follow_a_rename_and_can_be_suspende
     for path in (whole, f"{whole}?folder=Photos/", single, pdf, *others):
         answer = get(path)
         assert answer.status == 200 and "annabel" not in f"{path}{answer.headers}{answer.body}"
-    member.ask("POST", f"{at}/move", {"items": [{"from": "tax.pdf", "to": "25.pdf"}]})
+    run_job(member, at, "move", "tax.pdf", "25.pdf")
     until(lambda: b"<h1><bdi>25.pdf" in get(single).body)
     assert get(pdf).body == PDF
     node.asked("UpdateAccount", {"name": "annabel", "disabled": True})

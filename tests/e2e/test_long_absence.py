@@ -46,6 +46,7 @@ from tests.support.process import CLIENT_PATH
 from tests.support.requirements import require_programs
 from tests.support.tiers import ROOT
 from tests.support.waiting import until
+from tests.web.console.folder_jobs import job_fields
 
 BUCKETS = {"files": "web", "plain": "services"}
 """The package that each bucket gets. Only the wizard's `files` keeps deleted files in a bin."""
@@ -249,10 +250,13 @@ def reuse_names(home, folder, deleted):
         name, text = deleted.popitem()[0], "new\n" * 10**number
         home.ask_console("PUT", f"{route}/content", text, key=name, replaces="")
         (folder / name).write_text(text)
-        item = {"from": f"added/{number}.bin", "to": deleted.popitem()[0]}
-        moved = home.ask_console("POST", f"{route}/move", json.dumps({"items": [item]}))
-        assert (moved["files"], moved["problems"]) == (1, [])
-        (folder / item["from"]).rename(folder / item["to"])
+        source, target = f"added/{number}.bin", deleted.popitem()[0]
+        move = json.dumps(job_fields("move", source, target))
+        job = home.ask_console("POST", f"{route}/jobs", move)["job"]
+        while job["state"] == "running":
+            job = home.ask_console("GET", f"/api/jobs/{job['id']}", wait=1)
+        assert (job["files"], job["failed"]) == (1, 0)
+        (folder / source).rename(folder / target)
 
 
 def read_bin(home, route):

@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 from tests.e2e.browser import PASSWORD, check_accessible, check_fits, opened, picture
 from tests.e2e.client import Client
 from tests.e2e.files_page import choose, from_header_menu, header, menu_items, open_entry_menu
+from tests.web.console.folder_jobs import run_job
 from tests.web.console.visitor import PASSWORD as MEMBER_PASSWORD
 from tests.web.console.visitor import new_member
 
@@ -147,7 +148,7 @@ def test_a_member_is_offered_what_works_and_led_to_her_folders(browser, node, cl
         expect(page.get_by_role("button", name="Revoke")).to_be_visible()
 
         watched.tolerated = ["403 (Forbidden)", "404 (Not Found)"]
-        client.ask("POST", f"{at}/move", {"items": [{"from": "Album/", "to": "Trips/"}]})
+        run_job(client, at, "move", "Album/", "Trips/")
         for view in ("deleted", "files"):
             page.goto(f"{url}/{view}?at=Album/")
             expect(page.locator(".notice a")).to_have_text(["All spaces"])

@@ -179,6 +179,17 @@ async def things_of_others(caller, files):
     }
 
 
+async def browse_until_done(caller, row):
+    """Send a request. If it starts a folder job, return the response that shows the ended job."""
+    await caller.box.jobs_ended()  # A running job would be in the way of the next one.
+    reply = await caller.box.browse(caller.cookie, row)
+    if (row.method, reply.status) != ("POST", 200) or not row.target.endswith("/jobs"):
+        return reply
+    await caller.box.jobs_ended()
+    job = json.loads(reply.body)["job"]
+    return await caller.box.browse(caller.cookie, Row("", "GET", f"/api/jobs/{job['id']}"))
+
+
 @pytest.mark.parametrize("name", MEMBERS)
 async def test_what_a_person_may_do(box, foreign, name):
     caller = await new_caller(box, name, MEMBERS[name])
@@ -202,8 +213,7 @@ async def test_what_a_person_may_do(box, foreign, name):
             reply = await box.browse(caller.cookie, row)
             await website(caller)
             return reply
-        await box.jobs_ended()  # A running job would be in the way of the next one.
-        return await box.browse(caller.cookie, row)
+        return await browse_until_done(caller, row)
 
     await check_rows(OF_MEMBERS, name, send, values)
     values["change"] = await count_deletions(box.console.node.admin, id_)
@@ -227,7 +237,7 @@ async def test_a_deny_of_one_action_holds_in_the_console_a_drive_and_a_link(box)
             return box.send("admin", row, {"authorization": login})
         if row.target.startswith(values["link"]):
             return box.signed(None, row)
-        return box.browse(caller.cookie, row)
+        return browse_until_done(caller, row)
 
     for row in read_table("denials", ["member"]):
         for action in (*row.needs.split(), ""):

@@ -21,6 +21,7 @@ from tests.e2e.conftest import ConsoleNode
 from tests.support.process import REGION, free_ports
 from tests.support.waiting import until
 from tests.web.console.dav.client import basic
+from tests.web.console.folder_jobs import job_fields
 from tests.web.console.visitor import new_member
 from tests.web.s3.auth.policies import deny
 
@@ -307,8 +308,13 @@ def test_policies_on_writing(home, statement, uploads, copies):
         target = f"{home.upload_link}?name={key.removeprefix('in/')}"
         return send(home.node.s3_port, "PUT", target, {}, b"x")
 
-    def transfer(path, source):
-        return lambda key: home.console("POST", path, {}, {"items": [{"from": source, "to": key}]})
+    def transfer(kind, source):
+        def run(key):
+            answer = home.console("POST", "/jobs", {}, job_fields(kind, source, key))
+            if answer.status == 200:
+                home.ann.ended(json.loads(answer.body)["job"])
+
+        return run
 
     def by_drive(method, source):
         return lambda key: home.dav(method, source, {"Destination": f"/dav/bucket/{key}"})
@@ -324,8 +330,8 @@ def test_policies_on_writing(home, statement, uploads, copies):
     by_key = {"x-amz-copy-source": f"/bucket/{restored}?versionId={version['version']}"}
     outcomes = {
         "S3": stored(lambda key: home.s3("PUT", key, {"x-amz-copy-source": "/bucket/in/file"})),
-        "copy": stored(transfer("/copy", "in/file")),
-        "move": stored(transfer("/move", moved)),
+        "copy": stored(transfer("copy", "in/file")),
+        "move": stored(transfer("move", moved)),
         "WebDAV copy": stored(by_drive("COPY", "in/file")),
         "WebDAV move": stored(by_drive("MOVE", dragged)),
         "S3 restore": home.s3("PUT", restored, by_key).status == 200,

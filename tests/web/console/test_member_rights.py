@@ -11,6 +11,7 @@ import pytest
 
 from tests.e2e.browser import PASSWORD
 from tests.support.waiting import until
+from tests.web.console.folder_jobs import job_fields, run_job
 from tests.web.console.visitor import Visitor, link_status, new_member
 
 
@@ -50,9 +51,9 @@ def test_the_top_of_a_bucket_shows_only_the_members_folders(home):
     for kind, key in (("folder", ""), ("upload", "common/")):
         body = {"kind": kind, "seconds": 60, "limitBytes": int(kind == "upload")}
         assert ann.call("POST", f"{files}/links", body, key=key).status == 403
-    for route, source in (("copy", "anne/"), ("move", "common/")):
-        items = {"items": [{"from": source, "to": "ann/taken/"}]}
-        assert ann.call("POST", f"{files}/{route}", items).status == 403
+    for kind, source in (("copy", "anne/"), ("move", "common/")):
+        job = job_fields(kind, source, "ann/taken/")
+        assert ann.call("POST", f"{files}/jobs", job).status == 403
     assert ann.call("POST", f"{files}/delete", {"folder": "common/"}).status == 403
     for operation in ("ListBuckets", "ListBucketsInfo"):
         (shown,) = ann.ask("GET", f"/v2/{operation}")
@@ -74,7 +75,7 @@ def test_a_limited_writer_renames_and_restores_but_deletes_no_version(home, node
     assert not bucket["member"]["folders"][0]["deleteVersions"]
     files = f"/api/objects/{bucket['id']}"
     cleo.ask("PUT", f"{files}/content", b"x", key="a")
-    assert cleo.ask("POST", f"{files}/move", {"items": [{"from": "a", "to": "b"}]})["files"] == 1
+    assert run_job(cleo, files, "move", "a", "b")["files"] == 1
     cleo.ask("POST", f"{files}/delete", {"keys": ["b"]})
     last = cleo.ask("GET", f"{files}/versions", key="b")["versions"][-1]
     version = {"key": "b", "version": last["version"]}
@@ -105,7 +106,7 @@ def test_a_deny_holds_in_archives_copies_and_links(home, node):
         *names, report = archive.namelist()
         assert names == ["hidden/ann/file", "hidden/common/file"]
         assert b"anne/file" in archive.read(report)
-    copied = eve.ask("POST", f"{files}/copy", {"items": [{"from": "anne/", "to": "mine/"}]})
+    copied = run_job(eve, files, "copy", "anne/", "mine/")
     assert copied["files"] == 0 and len(copied["problems"]) == 1
     assert re.search(r"eve +\(whole bucket\)", node.cli("bucket", "info", "hidden"))
 

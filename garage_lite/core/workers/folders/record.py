@@ -168,10 +168,10 @@ class Record(Confirmation):
     """What a move does with each grant and link (`Plan.pack`). Its check fills this in."""
     access: list[list[str]] = field(default_factory=list)
     """Some grants and links that did not follow, each stored as its outcome and the fields of its
-    `Party`. Only the console's `access_json` decodes this."""
+    `Party`. Only the console's `_access_json` decodes this."""
     left_behind: list[Any] | None = None
     """The stored fields of `LeftBehind`, if versions have stayed under the old names. Only the
-    console's `left_json` decodes this."""
+    console's `_left_json` decodes this."""
     stop: Stop | None = None
     message: str = ""
     unmerged: list[str] = field(default_factory=list)

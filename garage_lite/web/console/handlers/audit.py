@@ -75,8 +75,8 @@ def details_of(admin: AdminContext | None, action: str, fields: Any) -> dict[str
         return {}
     if files_path := _OBJECTS.search(action):
         fields |= {"bucketId": files_path["bucket_id"], "toBucketId": fields.get("bucket")}
-        is_job = "kind" in fields
-        fields |= _paths_of_job(fields) if is_job else _paths_of_items(fields.get("items"))
+        if "kind" in fields:
+            fields |= _paths_of_job(fields)
         details = _copied(fields, _COPIED_FOR_FILES)
     else:
         details = _copied(fields, _COPIED)
@@ -144,23 +144,6 @@ def _paths_of_job(fields: Mapping[str, Any]) -> dict[str, Any]:
         folder, _, _ = targets[0].removesuffix("/").rpartition("/")
         paths["to"] = targets[0] if len(targets) == 1 else f"{folder}/"
     return paths
-
-
-def _paths_of_items(items: Any) -> dict[str, Any]:
-    """Return the sources and the target of a copy or move.
-
-    For several items, the target is the folder to which the first one goes.
-    """
-    if not isinstance(items, list) or not items:
-        return {}
-    sources = [_mapping(item).get("from") for item in items]
-    target = _mapping(items[0]).get("to")
-    if len(sources) > 1:
-        target_folder, _, _ = str(target).rpartition("/")
-        return {"keys": sources, "to": f"{target_folder}/"}
-    if str(sources[0]).endswith("/"):
-        return {"folder": sources[0], "to": target}
-    return {"key": sources[0], "to": target}
 
 
 def _variant(action: str, fields: Mapping[str, Any], names: Mapping[str, Any]) -> str | None:

@@ -98,7 +98,7 @@ def _folder(ctx: RequestContext, text: Any, field: str) -> bytes:
     return folder_from(text)
 
 
-def access_choice(ctx: RequestContext, fields: dict[str, Any]) -> Fate | None:
+def _access_choice(ctx: RequestContext, fields: dict[str, Any]) -> Fate | None:
     if (access := fields.get("access")) not in (None, Fate.FOLLOWS, Fate.ENDS):
         raise _invalid(ctx, "access")
     return access and Fate(access)
@@ -246,7 +246,7 @@ async def _request(ctx: RequestContext, files: Files, fields: dict[str, Any]) ->
     elif fields.get("withUndo"):
         chosen = await _by_name_if_possible(files, chosen)
     replace, skip = (fields.get(name) is True for name in ("replace", "skip"))
-    whole = asked(target.bucket.id, chosen, replace, skip, access_choice(ctx, fields))
+    whole = asked(target.bucket.id, chosen, replace, skip, _access_choice(ctx, fields))
     return await _apart_from_target(ctx, files, whole) if whole.target == source else whole
 
 
@@ -265,13 +265,8 @@ def _refusal(ctx: RequestContext, asked: Request) -> str | None:
     return reason and ctx.t(f"browser.{reason}")
 
 
-async def started(
-    ctx: RequestContext, asked: Request, patience: float = 0, confirmed: Moment | None = None
-) -> Record:
-    """Start a job, or return the user's active one that does the same.
-
-    A request with `patience` waits for its job, so its own audit entry has the outcome.
-    """
+async def _started(ctx: RequestContext, asked: Request, confirmed: Moment | None) -> Record:
+    """Start a job, or return the user's active one that does the same."""
     jobs = await folder_jobs(ctx)
     if (record := jobs.repeated(asked)) is not None:
         return record
@@ -286,8 +281,8 @@ async def started(
             ctx.t("folders.undecided" if plan.may_decide else "folders.not_yours")
         )
     run.record.owner_name = ctx.user_name
-    run.record.audited = {} if patience else _first_names(ctx.audited)
-    await jobs.start(run.record, patience, confirmed)
+    run.record.audited = _first_names(ctx.audited)
+    await jobs.start(run.record, confirmed=confirmed)
     return run.record
 
 
@@ -306,7 +301,7 @@ async def start(ctx: RequestContext) -> web.StreamResponse:
     jobs, undo = await folder_jobs(ctx), None
     if fields.get("withUndo") and asked.kind is Kind.MOVE:
         undo = await undo_of_move(jobs, asked)
-    record = await started(ctx, asked, confirmed=Moment(*confirmed) if confirmed else None)
+    record = await _started(ctx, asked, Moment(*confirmed) if confirmed else None)
     if fields.get("withUndo") and asked.kind is Kind.DELETE:
         undo = undo_of_deletion(files, record)
     return as_json({"job": _job_json(ctx, jobs, record), "undo": undo})
@@ -348,7 +343,7 @@ async def preview(ctx: RequestContext) -> web.StreamResponse:
             "merges": plan.is_merge and not (plan.is_continued or asked.chosen.is_contents),
             "overQuota": run.record.stop is Stop.QUOTA,
             "versionsStay": run.record.cost.without_history,
-            "leftBehind": left_json(ctx, await run.left_behind(plan)),
+            "leftBehind": _left_json(ctx, await run.left_behind(plan)),
             "doubts": {doubt: _parties(ctx, parties) for doubt, parties in doubts.items()},
             "mayDecide": plan.may_decide,
             "mentions": [
@@ -372,7 +367,7 @@ def _parties(ctx: RequestContext, parties: list[Party]) -> list[dict[str, Any]]:
     return named + [{"kind": kind, "count": count} for kind, count in counts.items()]
 
 
-def left_json(ctx: RequestContext, left: Sequence[Any] | None) -> dict[str, Any] | None:
+def _left_json(ctx: RequestContext, left: Sequence[Any] | None) -> dict[str, Any] | None:
     """`left` has the fields of `LeftBehind`."""
     if left is None:
         return None
@@ -389,7 +384,7 @@ def _problems(tally: Tally) -> dict[str, Any]:
     return {"failed": tally.failed, "reasons": tally.reasons, "problems": examples}
 
 
-def access_json(ctx: RequestContext, record: Record) -> list[dict[str, Any]]:
+def _access_json(ctx: RequestContext, record: Record) -> list[dict[str, Any]]:
     """Return the grants and links that did not follow, each with its fate."""
     return [
         shown | {"fate": fate}
@@ -424,8 +419,8 @@ def _job_json(ctx: RequestContext, jobs: FolderJobs, record: Record) -> dict[str
         "totalFiles": max(record.total.files, record.done.files),
         "totalBytes": max(record.total.size, record.done.size),
         "wasInterrupted": record.was_interrupted,
-        "access": access_json(ctx, record),
-        "leftBehind": left_json(ctx, record.left_behind),
+        "access": _access_json(ctx, record),
+        "leftBehind": _left_json(ctx, record.left_behind),
         "rest": _rest(record) if record.owner == ctx.account_id else None,
     }
 

@@ -116,9 +116,9 @@ async def test_only_names_are_taken_from_a_request(lone: Lone) -> None:
     secrets = ("secretAccessKey", "accessKeyId", "password", "passphrase", "url", "token", "key")
     fields = {"name": "app", **dict.fromkeys(secrets, "s3cr3t")}
     assert details_of(lone.context, "ImportKey", fields) == {"name": "app"}
-    move = {"items": [{"from": "a/x", "to": "b/x"}, {"from": "a/y", "to": "b/y"}]}
-    found = details_of(lone.context, f"/api/objects/{await lone.bucket()}/move", move)
-    assert found == {"file": ["a/x", "a/y"], "to": "b/", "bucket": "photos"}
+    move = {"kind": "move", "keys": ["a/x", "a/y"], "targets": ["b/x", "b/y"]}
+    found = details_of(lone.context, f"/api/objects/{await lone.bucket()}/jobs", move)
+    assert found == {"file": ["a/x", "a/y"], "to": "b/", "bucket": "photos", "variant": "move"}
     for restore, variant in (({}, None), ({"to": "t"}, "preview"), ({"confirm": True}, None)):
         assert details_of(lone.context, "RestoreBucket", restore).get("variant") == variant
     roles = {"roles": [{"id": lone.context.facts.node.hex()}, 7]}

@@ -4,6 +4,7 @@ import pytest
 
 from tests.e2e.browser import PASSWORD
 from tests.support.waiting import until
+from tests.web.console.folder_jobs import job_fields, run_job
 from tests.web.console.visitor import Visitor, link_status, new_member
 
 pytestmark = pytest.mark.tier("slow")
@@ -38,9 +39,9 @@ def test_a_member_sees_only_counts_of_others_and_only_own_jobs(node):
     assert admin.ask("POST", f"{at}/jobs/preview", move)["gains"] == named
     counted = [{"kind": "account", "count": 1}, {"kind": "link", "count": 1}]
     assert mia.ask("POST", f"{at}/jobs/preview", move)["gains"] == counted
-    merge = {"items": [{"from": "Ours/b/", "to": "Ours/c/"}]}
-    assert mia.call("POST", f"{at}/move", merge | {"access": "follows"}).status == 409
-    assert admin.call("POST", f"{at}/move", merge).status == 409
+    merge = job_fields("move", "Ours/b/", "Ours/c/")
+    assert mia.call("POST", f"{at}/jobs", merge | {"access": "follows"}).status == 409
+    assert admin.call("POST", f"{at}/jobs", merge).status == 409
 
     rename = {"kind": "move", "keys": ["Ours/b/"], "to": "Ours/", "name": "d"}
     job = mia.ended(mia.ask("POST", f"{at}/jobs", rename)["job"])
@@ -75,23 +76,6 @@ def test_with_keep_both_a_grant_follows_to_the_numbered_folder(node, how):
     assert reader.call("GET", f"{at}/content", key="b/Tax/1").status == 403
 
 
-def test_the_earlier_routes_keep_their_form(node):
-    admin, _, at = bucket_with(node, "earlier", "a/1", "a/2", "b/2", "x", "y")
-
-    def call(verb, *pairs, **more):
-        items = [{"from": source, "to": target} for source, target in pairs]
-        done = admin.ask("POST", f"{at}/{verb}", {"items": items, **more})
-        problems = [(each["key"], each["reason"]) for each in done["problems"]]
-        return done["finished"], done["after"], done["files"], problems, done["stopped"]
-
-    assert call("move", ("a/", "b/")) == (0, None, 0, [("a/2", "exists")], True)
-    assert call("copy", ("a/", "b/")) == (1, None, 1, [("a/2", "exists")], False)
-    assert call("move", ("a/", "b/"), replace=True) == (1, None, 2, [], False)
-    assert call("move", ("a/", "b/")) == (1, None, 0, [("a/", "gone")], False)
-    assert call("move", ("y", "b/1"), ("x", "z")) == (2, None, 1, [("y", "exists")], False)
-    assert admin.ask("GET", "/api/jobs") == []
-
-
 def test_a_bad_request_is_refused_and_changes_nothing(node):
     admin, _, at = bucket_with(node, "bad", "a/1")
     move = {"kind": "move", "keys": ["a/"], "to": "b/"}
@@ -115,7 +99,8 @@ def test_a_bad_request_is_refused_and_changes_nothing(node):
 def test_a_job_goes_on_after_a_kill_without_a_visit(node):
     admin, _, at = bucket_with(node, "killed", *(f"a/{n}" for n in range(10)))
     for n in range(30):
-        admin.ask("POST", f"{at}/copy", {"items": [{"from": "a/", "to": f"Old/{n}/"}]})
+        copy = run_job(admin, at, "copy", "a/", f"Old/{n}/")
+        admin.ask("DELETE", f"/api/jobs/{copy['id']}")
     admin.ask("POST", f"{at}/jobs", {"kind": "move", "keys": ["Old/"], "to": "", "name": "New"})
     node.kill()
     node.start()

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.e2e.browser import PASSWORD
+from tests.web.console.folder_jobs import job_fields
 from tests.web.console.visitor import Visitor, new_member
 
 pytestmark = pytest.mark.tier("slow")
@@ -59,11 +60,12 @@ def test_the_history_follows_only_where_it_is_as_safe(home, source, target, outc
     for name in ("file", "file", "deleted"):
         admin.ask("PUT", f"{files}/content", b"x", key=source + name)
     admin.ask("POST", f"{files}/delete", {"keys": [source + "deleted"]})
-    answer = ann.call("POST", f"{files}/move", {"items": [{"from": source, "to": target}]})
+    answer = ann.call("POST", f"{files}/jobs", job_fields("move", source, target))
     if outcome == "refused":
         assert answer.status == 403
     else:
-        assert (answer.json["files"], answer.json["problems"]) == (1, [])
+        job = ann.ended(answer.json["job"])
+        assert (job["files"], job["problems"]) == (1, [])
     counts = [
         len(admin.ask("GET", f"{files}/versions", key=folder + name)["versions"])
         for folder in (source, target)

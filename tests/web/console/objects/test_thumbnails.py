@@ -8,6 +8,7 @@ import pytest
 
 from tests.e2e.browser import PASSWORD
 from tests.support.thumbnail_images import jpeg, lossy
+from tests.web.console.folder_jobs import run_job
 from tests.web.console.visitor import Visitor, new_member
 
 pytestmark = pytest.mark.tier("slow")
@@ -101,7 +102,7 @@ def test_it_follows_the_rights_to_its_file(home):
 def test_it_follows_a_copy_and_a_move(home):
     with_thumbnail(home, "c/1")
     for route, source, target in ("copy", "c/1", "d/1"), ("move", "d/1", "e/1"):
-        home.admin.ask("POST", f"{home.at}/{route}", {"items": [{"from": source, "to": target}]})
+        run_job(home.admin, home.at, route, source, target)
         ((_, thumbnail),) = listed(home, target[:2])
         assert fetch(home, home.admin, target, thumbnail).body == IMAGE
 
