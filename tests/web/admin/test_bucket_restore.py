@@ -14,7 +14,6 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.lifecycle import DAY_MS, bin_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.store import copy
-from garage_lite.core.store.keyring.service import Keyring
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.workers import bucket_jobs, bucket_restore
 from garage_lite.core.workers.runtime import job_files
@@ -263,11 +262,7 @@ async def test_a_restored_version_keeps_its_acl(bucket):
     assert (await bucket.lone.objects.head(bucket.id, b"k")).attributes.get("acl") == "private"
 
 
-@pytest.mark.parametrize("is_supported", [True, False])
-async def test_encrypted_copies_share_their_blocks_if_all_nodes_can_read_them(
-    bucket, monkeypatch, is_supported
-):
-    monkeypatch.setattr(Keyring, "may_share_ciphertext", is_supported)
+async def test_encrypted_copies_share_their_blocks(bucket):
     objects, content = bucket.lone.objects, random.Random(0).randbytes(3 << 20)
     first = await put(bucket.lone, bucket.row, b"k", Bytes(content, CHUNK_BYTES), sse_s3=True)
     for _ in range(2):  # The second restore copies a copy.
@@ -277,7 +272,7 @@ async def test_encrypted_copies_share_their_blocks_if_all_nodes_can_read_them(
         await objects.delete(bucket.row, b"k", source.version_id)
         assert (await bucket.state())[b"k"][0] == content
     last = await objects.head(bucket.id, b"k")
-    assert (last.meta.encryption.wrapped_key == first.meta.encryption.wrapped_key) == is_supported
+    assert last.meta.encryption.wrapped_key == first.meta.encryption.wrapped_key
 
 
 @pytest.mark.parametrize("mode", LockMode)

@@ -89,7 +89,6 @@ async def test_a_version_with_a_customer_key_is_not_copied(w, files):
 @pytest.mark.parametrize("is_encrypted", [False, True])
 async def test_a_copy_of_any_size_is_encrypted_like_its_source(w, files, monkeypatch, is_encrypted):
     await files.write(FILE, b"12", sse_s3=is_encrypted)
-    monkeypatch.setattr(type(w.storage.keyring), "may_share_ciphertext", False)
     monkeypatch.setattr(copy, "PUT_BYTES_MAX", 1)
     await restore(w, files)
     restored = await files.head(FILE)
@@ -110,10 +109,11 @@ async def test_a_copy_shares_encrypted_blocks_and_is_recognized_later(w, files):
 async def test_a_copy_with_another_etag_is_recognized_later(w, files, monkeypatch):
     key = await upload_in_parts(w, sse_s3=True)
     source = await files.head(key)
-    monkeypatch.setattr(type(w.storage.keyring), "may_share_ciphertext", False)
+    monkeypatch.setattr(copy, "ORIGINS_MAX", 1)  # It has too many parts to share its blocks.
+    monkeypatch.setattr(copy, "PUT_BYTES_MAX", 1)
     await restore(w, files, key)
     restored = await files.head(key)
-    assert restored.etag != source.etag
+    assert restored.etag != source.etag and restored.meta.encryption is not None
     assert has_same_content(restored, source)
 
 

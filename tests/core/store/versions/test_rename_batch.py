@@ -1,5 +1,7 @@
 """Tests which renames one record may do, and that the others are done step by step."""
 
+from unittest.mock import AsyncMock
+
 import pytest
 
 from garage_lite.core.cluster.table import batching
@@ -84,7 +86,7 @@ async def test_a_batch_that_declines_changes_nothing(w, files, monkeypatch, reas
         case "many batches":
             monkeypatch.setattr(batching, "BATCHES_MAX", 0)
         case "needs a new key":
-            monkeypatch.setattr(type(w.storage.keyring), "may_share_ciphertext", False)
+            monkeypatch.setattr(rename_batch, "shared_encryption", AsyncMock(return_value=None))
         case "thumbnail":
             await store_thumbnail(w.storage, files.bucket, OLD, await files.head(OLD), jpeg(), 8, 8)
         case "cluster":
