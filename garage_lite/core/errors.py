@@ -32,12 +32,30 @@ program.
 
 from __future__ import annotations
 
+from typing import Final
+
+STATED_CODES: Final[dict[str, type[GarageLiteError]]] = {}
+"""The classes that state their `code`, by that code."""
+
 
 class GarageLiteError(Exception):
     """Root. `message` is one plain sentence fit for the person who asked.
 
     Give a new error a message from `core.text.coded`, so that it can be translated.
     """
+
+    code = "GarageLiteError"
+    """Identifies the error in a response to another node, and is not inherited.
+
+    A class that the receiver acts on states its code, which must then never change. Any other class
+    sends its name, which is only shown, and may be renamed.
+    """
+
+    def __init_subclass__(cls) -> None:
+        if "code" not in vars(cls):
+            cls.code = cls.__name__
+        else:
+            STATED_CODES[cls.code] = cls
 
     def __init__(self, message: str = "") -> None:
         super().__init__(message or (type(self).__doc__ or type(self).__name__).strip())
@@ -60,6 +78,12 @@ class InvariantBroken(AssertionError):
     """A violated internal invariant, which is always a bug in this program."""
 
 
+def refusal_from(code: str, message: str) -> CallerError | None:
+    """Rebuild the rejection that a peer has answered with. Return None for any other error."""
+    kind = STATED_CODES.get(code)
+    return kind(message) if kind is not None and issubclass(kind, CallerError) else None
+
+
 # --- client errors
 
 
@@ -70,6 +94,8 @@ class NotFound(CallerError):
 class NoSuchBucket(NotFound):
     # No full stop: clients compare this message with S3's.
     """The specified bucket does not exist"""
+
+    code = "NoSuchBucket"
 
 
 class NoSuchKey(NotFound):
@@ -92,6 +118,8 @@ class NoSuchVersion(NotFound):
 
 class NoSuchUpload(NotFound):
     """The specified multipart upload does not exist; it may have been aborted or completed."""
+
+    code = "NoSuchUpload"
 
 
 class NoSuchAccessKey(NotFound):
@@ -124,6 +152,8 @@ class KeyExpired(Forbidden):
 
 class QuotaExceeded(Forbidden):
     """The bucket's quota would be exceeded."""
+
+    code = "QuotaExceeded"
 
 
 class AccountQuotaExceeded(QuotaExceeded):
@@ -164,17 +194,25 @@ class KeyAlreadyExists(Conflict):
 class OperationAborted(Conflict):
     """A conflicting conditional operation is in progress against this resource. Try again."""
 
+    code = "OperationAborted"
+
 
 class Fenced(Conflict):
     """That data or upload is being discarded."""
+
+    code = "Fenced"
 
 
 class GivenUp(Fenced):
     """That data or upload was discarded."""
 
+    code = "GivenUp"
+
 
 class VersioningChanged(Conflict):
     """The bucket's versioning changed during the request. Try again."""
+
+    code = "VersioningChanged"
 
 
 class InvalidBucketState(Conflict):
@@ -195,6 +233,8 @@ class BadRequest(CallerError):
 
 class InvalidArgument(BadRequest):
     """Invalid argument."""
+
+    code = "InvalidArgument"
 
 
 class InvalidRetentionPeriod(InvalidArgument):
@@ -224,6 +264,8 @@ class EntityTooSmall(BadRequest):
 class EntityTooLarge(BadRequest):
     """Your proposed upload exceeds the maximum allowed object size."""
 
+    code = "EntityTooLarge"
+
 
 class InvalidRange(BadRequest):
     """The requested range is not satisfiable."""
@@ -239,6 +281,8 @@ class KeyTooLong(BadRequest):
 
 class InvalidToken(BadRequest):
     """The causality token is not valid."""
+
+    code = "InvalidToken"
 
 
 class InvalidTag(BadRequest):
@@ -299,6 +343,8 @@ class BodyTooLarge(BadContent):
 class Unavailable(NodeError):
     """The service is temporarily unavailable. Try again."""
 
+    code = "Unavailable"
+
 
 class QuorumNotReached(Unavailable):
     """Not enough nodes responded."""
@@ -309,21 +355,31 @@ class QuorumNotReached(Unavailable):
 class Undecided(Unavailable):
     """The outcome of an earlier write is not known yet. Try again."""
 
+    code = "Undecided"
+
 
 class ContentGone(Unavailable):
     """the object just changed; try again"""
+
+    code = "ContentGone"
 
 
 class BucketClosing(Unavailable):
     """The bucket is being deleted if it is empty. Try again."""
 
+    code = "BucketClosing"
+
 
 class StaleLayout(Unavailable):
     """The cluster layout has changed. Try again."""
 
+    code = "StaleLayout"
+
 
 class Recovering(Unavailable):
     """This node is still checking or recovering its metadata with its peers."""
+
+    code = "Recovering"
 
 
 STORAGE_LIMIT_REACHED = "disk.storage_limit"
@@ -333,10 +389,14 @@ STORAGE_LIMIT_REACHED = "disk.storage_limit"
 class DiskFull(Unavailable):
     """disk full: this node accepts no more data; reads and deletes still work."""
 
+    code = "DiskFull"
+
 
 class DiskNotResponding(Unavailable):
     # Unlike DiskUnavailable it is no StorageFailed, which readers of rows take for damage.
     """A disk is not responding. Try again later."""
+
+    code = "DiskNotResponding"
 
 
 class NodeStopping(Unavailable):
@@ -350,9 +410,13 @@ class ClockInsane(Unavailable):
 class TooBusy(Unavailable):
     """There are too many concurrent requests. Try again."""
 
+    code = "TooBusy"
+
 
 class ClusterKeyUnavailable(Unavailable):
     """A cluster key is missing, or its file can't be used."""
+
+    code = "ClusterKeyUnavailable"
 
 
 class RunsTwice(Unavailable):
@@ -363,17 +427,25 @@ class RunsTwice(Unavailable):
 class NodeOutdated(QuorumNotReached):
     """The cluster has gone on without this node."""
 
+    code = "NodeOutdated"
+
 
 class LayoutFork(NodeError):
     """Another node has a conflicting layout with the same version number."""
+
+    code = "LayoutFork"
 
 
 class StorageFailed(NodeError):
     """A disk operation failed."""
 
+    code = "StorageFailed"
+
 
 class DiskIoFailed(StorageFailed):
     """A disk has reported an error, which may pass."""
+
+    code = "DiskIoFailed"
 
 
 class NotReadBack(StorageFailed):
@@ -383,21 +455,31 @@ class NotReadBack(StorageFailed):
 class DamagedRow(StorageFailed):
     """This row can't be read because a metadata block is damaged."""
 
+    code = "DamagedRow"
+
 
 class BlockMissing(StorageFailed):
     """No copy of a data block could be found."""
+
+    code = "BlockMissing"
 
 
 class BlockCorrupt(StorageFailed):
     """A data block does not match its hash and was quarantined."""
 
+    code = "BlockCorrupt"
+
 
 class DiskUnavailable(Unavailable, StorageFailed):
     """A disk is missing or is not responding. Try again."""
 
+    code = "DiskUnavailable"
+
 
 class DiskSlow(DiskUnavailable):
     """A disk is slow, and the caller did not want to wait for it."""
+
+    code = "DiskSlow"
 
 
 class StartupError(NodeError):

@@ -16,7 +16,7 @@ from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
 from garage_lite.config.kubernetes import kubernetes_api
 from garage_lite.config.schema import ROOT_KEYS, SECTIONS
 from garage_lite.config.secret_files import GlobalFlags
-from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.errors import STATED_CODES, GarageLiteError
 from tests.release.nodes import ROOT, TreeNode, request
 from tests.support.process import ADMIN_TOKEN
 
@@ -114,14 +114,9 @@ def rpc_endpoints():
 
 
 def error_classes():
-    """List the error classes. A node sends the class name to its peer as the error code."""
+    """List the error codes that the receiver of a response acts on."""
     _import_all()
-    pending = [GarageLiteError]
-    while pending:
-        error = pending.pop()
-        pending += error.__subclasses__()
-        if error.__module__.startswith(PACKAGE.name):
-            yield error.__name__
+    return list(STATED_CODES)
 
 
 def admin_api(node):

@@ -26,7 +26,7 @@ from garage_lite.core.wire.mux import PeerFailed
 KEYS_PER_REQUEST: Final = 1000
 """A replica reads these without yielding, and its response has about 50 KB."""
 _KEYS_PER_YIELD: Final = 100
-_ERRORS_OF_ONE_SHARD: Final = (Recovering.__name__, DamagedRow.__name__)
+_ERRORS_OF_ONE_SHARD: Final = (Recovering.code, DamagedRow.code)
 
 _Rows = dict[bytes, bytes]
 
@@ -111,8 +111,7 @@ class _Round:
             requests = [(node, keys[at : at + KEYS_PER_REQUEST]) for at in starts]
             replies = [rows async for rows in map_bounded(self._read_at, requests)]
         except (Recovering, DamagedRow, PeerFailed) as error:
-            code = error.code if isinstance(error, PeerFailed) else type(error).__name__
-            self.has_refusal |= code in _ERRORS_OF_ONE_SHARD
+            self.has_refusal |= error.code in _ERRORS_OF_ONE_SHARD
             raise
         return {key: value for rows in replies for key, value in rows.items()}
 

@@ -14,7 +14,6 @@ from collections import Counter
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from garage_lite.core import errors
 from garage_lite.core.errors import (
     CallerError,
     DiskFull,
@@ -22,11 +21,12 @@ from garage_lite.core.errors import (
     GivenUp,
     QuorumNotReached,
     Recovering,
+    refusal_from,
 )
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.limits import LINGERING_BYTES_MAX
-from garage_lite.core.net.rpc.peers import Cluster
+from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.quorum import QuorumResult, quorum_result
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.wire.mux import PeerFailed
@@ -100,7 +100,7 @@ class QuorumRound:
     def failed_with(self, kind: type[GarageLiteError]) -> list[NodeId]:
         """Return the nodes that failed with this error, whether it was raised locally or
         remotely."""
-        return [node for node, error in self.failures.items() if _code(error) == kind.__name__]
+        return [node for node, error in self.failures.items() if _code(error) == kind.code]
 
     def error(self) -> Exception:
         """Return the error that explains why there is no quorum.
@@ -135,23 +135,19 @@ class QuorumRound:
         missed = QuorumNotReached(
             f"At most {good} of the {short.needed} required nodes responded{why}"
         )
-        missed.has_offline_nodes = "NotConnected" in map(_code, self.failures.values())
+        missed.has_offline_nodes = bool(self.failed_with(NotConnected))
         return missed
 
 
-def _code(error: Exception) -> str:
-    return error.code if isinstance(error, PeerFailed) else type(error).__name__
+def _code(error: Exception) -> str | None:
+    return error.code if isinstance(error, GarageLiteError) else None
 
 
 def _refusal(error: Exception) -> CallerError | None:
-    """Return the CallerError that a replica raised, or None. A peer's is rebuilt from its name."""
+    """Return the CallerError that a replica raised, or None. A peer's is rebuilt from its code."""
     if isinstance(error, CallerError):
         return error
-    if isinstance(error, PeerFailed):
-        kind = getattr(errors, error.code, None)
-        if isinstance(kind, type) and issubclass(kind, CallerError):
-            return kind(str(error))
-    return None
+    return refusal_from(error.code, str(error)) if isinstance(error, PeerFailed) else None
 
 
 class QuorumCalls:
@@ -273,7 +269,7 @@ class QuorumCalls:
             self._suspects.pop(node, None)
             waiting.add_response(node, task.result())
         elif isinstance(error, Exception):
-            if isinstance(error, PeerFailed) and error.code == Recovering.__name__:
+            if isinstance(error, PeerFailed) and error.code == Recovering.code:
                 self._recovering[node] = asyncio.get_running_loop().time() + SUSPECT_SECONDS
             waiting.add_failure(node, error)
         else:

@@ -54,7 +54,7 @@ class DirectPeers:
         try:
             result = await handler(RpcRequest(self._node, _copied(payload), stream))
         except GarageLiteError as error:
-            raise PeerFailed(type(error).__name__, error.message) from error
+            raise PeerFailed(error.code, error.message) from error
         reply = result if isinstance(result, RpcReply) else RpcReply(result)
         return RpcReply(_copied(reply.payload), reply.stream)
 

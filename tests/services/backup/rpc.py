@@ -20,7 +20,7 @@ class Client:
         try:
             reply = await self._handle(msgpack.unpackb(msgpack.packb(payload[1])))
         except GarageLiteError as error:
-            raise PeerFailed(type(error).__name__, error.message, 500) from error
+            raise PeerFailed(error.code, error.message, 500) from error
         reply = reply if isinstance(reply, RpcReply) else RpcReply(reply)
         return RpcReply(msgpack.unpackb(msgpack.packb(reply.payload)), reply.stream)
 

@@ -35,6 +35,7 @@ from garage_lite.core.cluster.throttle import Throttle
 from garage_lite.core.errors import (
     BlockCorrupt,
     BlockMissing,
+    DiskSlow,
     NodeError,
     StorageFailed,
     Unavailable,
@@ -363,7 +364,7 @@ class _Race:
 
     def record_failure(self, attempt: _Attempt, error: Exception) -> None:
         """Give up on a node, or queue it last if it has only refused because its disk is slow."""
-        if attempt.may_refuse and _has_code(error, "DiskSlow"):
+        if attempt.may_refuse and _has_code(error, DiskSlow.code):
             self._refused.add(attempt.node)
             self._queue.append(attempt.node)
         else:
@@ -404,7 +405,7 @@ def _fetch_error(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
     """Return BlockMissing if every candidate node reported the block missing, and Unavailable
     otherwise."""
     errors = list(failures)
-    if errors and all(_has_code(error, "BlockMissing") for error in errors):
+    if errors and all(_has_code(error, BlockMissing.code) for error in errors):
         return BlockMissing(f"no node has block {block.hex()}")
     why = "; ".join(sorted({str(error) for error in errors}))
     return Unavailable(f"block {block.hex()} can't be read now{f' ({why})' if why else ''}")
@@ -468,7 +469,7 @@ class BlockCosts:
             reply = await self._cluster.call(
                 node, SIZES, some, timeout=SIZES_SECONDS, priority=BACKGROUND
             )
-        except NodeError as error:  # Older releases do not have this endpoint.
+        except NodeError as error:
             log.debug("node %s tells no sizes of blocks: %s", node.hex()[:16], error.message)
             return
         if isinstance(reply.payload, list):

@@ -97,7 +97,7 @@ class Forwarder:
                     return result
             raise StorageFailed("a peer sent a malformed response to a block")
         except PeerFailed as error:
-            if error.code == DiskFull.__name__:
+            if error.code == DiskFull.code:
                 self.uplink.note_backlog(node, None)
             raise
         finally:

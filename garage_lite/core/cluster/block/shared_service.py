@@ -132,7 +132,7 @@ class SharedService:
             await self._service.keep_together(puts, verify=verify)
         except NodeError as error:
             if len(puts) == 1 or not isinstance(error, _OF_ONE_ITEM):
-                return [(type(error).__name__, error.message)] * len(puts)
+                return [(error.code, error.message)] * len(puts)
         else:
             return [None] * len(puts)
         return [(await self._keep([put], verify))[0] for put in puts]

@@ -61,13 +61,19 @@ class NotAdmitted(Forbidden):
 class InvitationExpired(NotAdmitted):
     """The invitation has expired or was revoked."""
 
+    code = "InvitationExpired"
+
 
 class InvitationUsed(NotAdmitted):
     """The invitation was used by another node."""
 
+    code = "InvitationUsed"
+
 
 class Removed(Forbidden):
     """This node was removed from the cluster."""
+
+    code = "Removed"
 
 
 @dataclass(frozen=True, slots=True)

@@ -84,9 +84,9 @@ class JoinGrant:
 
 
 _FAULTS: Final = {
-    InvitationExpired.__name__: JoinFault.EXPIRED,
-    InvitationUsed.__name__: JoinFault.USED,
-    Removed.__name__: JoinFault.REMOVED,
+    InvitationExpired.code: JoinFault.EXPIRED,
+    InvitationUsed.code: JoinFault.USED,
+    Removed.code: JoinFault.REMOVED,
     "NoSuchEndpoint": JoinFault.VERSION,
 }
 """Faults by the error code in the inviting node's response."""

@@ -136,8 +136,8 @@ class PeerWarnings:
 
     def dial_failed(self, node: NodeId, error: Exception) -> None:
         """Report a failed dial. Transient failures are logged only at debug level."""
-        code = getattr(error, "code", None)
-        if isinstance(error, PeerFailed) and code == Removed.__name__:
+        code = error.code if isinstance(error, PeerFailed) else None
+        if code == Removed.code:
             self.banned_by.add(node)
         if code == SAME_IDENTITY:
             self.raise_alarm("identity", str(error), DUPLICATE_ID_SECONDS)

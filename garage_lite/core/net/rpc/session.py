@@ -542,12 +542,11 @@ class Session:
 
 def _encode_error(error: Exception) -> bytes:
     """Encode an exception for the peer. The details of an unexpected one are only logged."""
-    code = getattr(error, "code", None)
+    code = getattr(error, "code", None)  # The errors of the web layers have one too.
     if isinstance(code, str):
-        return pack_error(code, str(error), getattr(error, "status", 0))
-    if isinstance(error, GarageLiteError):
-        status = 400 if isinstance(error, CallerError) else 503
-        return pack_error(type(error).__name__, error.message, status)
+        message = error.message if isinstance(error, GarageLiteError) else str(error)
+        status = getattr(error, "status", 400 if isinstance(error, CallerError) else 503)
+        return pack_error(code, message, status)
     log.error("a call failed", exc_info=error)
     return pack_error(
         "InternalError", "an internal error occurred; see the node's log for details", 500
@@ -559,8 +558,7 @@ def operations_handler(
 ) -> Handler:
     """Return a handler that dispatches [name, parameters] to the named Admin API operation.
 
-    A third element may ask for the codes of the result's messages. Releases up to 0.3.0 ignore it,
-    and return the bare result.
+    A third element may ask for the codes of the result's messages.
     """
 
     async def handle(request: RpcRequest) -> Any:

@@ -18,7 +18,6 @@ from functools import partial
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core import errors
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.sync.recovery import RecoveryTracker
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
@@ -26,11 +25,12 @@ from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import (
     BucketClosing,
-    CallerError,
     EntityTooLarge,
     InvalidArgument,
+    InvalidToken,
     QuorumNotReached,
     Unavailable,
+    refusal_from,
 )
 from garage_lite.core.ids import BUCKET_ID_BYTES, BucketId, NodeId
 from garage_lite.core.limits import K2V_ITEM_BYTES_MAX, K2V_VALUE_BYTES_MAX
@@ -162,7 +162,7 @@ class ItemWriter:
             raise EntityTooLarge(f"A value can have at most {K2V_VALUE_BYTES_MAX} bytes.")
         ahead = max(self._clock.now_us(), self._tables.timestamps.newest) + _FUTURE_US
         if any(time > ahead for time in write.seen.values()):
-            raise errors.InvalidToken
+            raise InvalidToken
 
     # --- local writes
 
@@ -260,9 +260,9 @@ class ItemWriter:
             try:
                 await self._cluster.call(node, INSERT, payload, timeout=CALL_SECONDS)
             except (Unavailable, PeerFailed) as error:
-                if isinstance(error, PeerFailed) and error.code == BucketClosing.__name__:
+                if error.code == BucketClosing.code:
                     raise BucketClosing from error
-                if isinstance(error, PeerFailed) and (refusal := _caller_error(error)) is not None:
+                if (refusal := refusal_from(error.code, str(error))) is not None:
                     raise refusal from error
                 failed = error
             else:
@@ -328,12 +328,3 @@ def _decode_write(bucket: bytes, sent: Any) -> ItemWrite:
             ):
                 return ItemWrite(key, value, context)
     raise InvalidArgument("a peer sent a malformed item message")
-
-
-def _caller_error(error: PeerFailed) -> CallerError | None:
-    """Reconstruct a replica's permanent rejection from its error code. Return None for other
-    errors."""
-    kind = getattr(errors, error.code, None)
-    if isinstance(kind, type) and issubclass(kind, CallerError):
-        return kind(str(error))
-    return None
