@@ -7,7 +7,10 @@ from garage_lite.updates.manifest import version_key
 from tests.release import interface
 from tests.release.archives import PINNED, PREVIOUS_RELEASE, version_of
 
-REMOVED: dict[str, set[str]] = {}
+REMOVED: dict[str, set[str]] = {
+    # 0.6.0 serves it for the blind writes of 0.1.0, and never calls it.
+    "rpc-endpoints": {"rows/first"},
+}
 """The names that go on purpose, by list. Those that users see have a step in the changelog."""
 
 COMPARED_ERRORS = {

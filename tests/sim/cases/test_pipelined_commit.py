@@ -49,15 +49,15 @@ def blocks_held_up(cluster: Cluster, *to: int) -> Hold:
 
 
 @pytest.mark.parametrize(
-    ("older", "seconds"),
+    ("refusing", "seconds"),
     [((), 2 * ROUND_TRIP), ((1,), 2 * ROUND_TRIP), ((1, 2), 2 * ROUND_TRIP + LINE_SECONDS)],
 )
-def test_the_time_of_a_block_on_the_line_is_saved_if_a_peer_knows_offers(
-    older: tuple[int, ...], seconds: float
+def test_the_time_of_a_block_on_the_line_is_saved_if_a_peer_takes_the_offer(
+    refusing: tuple[int, ...], seconds: float
 ) -> None:
     async def test(cluster: Cluster) -> None:
         cluster.network.link_conditions.bytes_per_second = len(CONTENT) / LINE_SECONDS
-        for number in older:
+        for number in refusing:
             del running(cluster)[number].cluster.endpoints.handlers[OFFER]
         begun = cluster.loop.time()
         await put(cluster, 0, CONTENT, None)

@@ -172,7 +172,7 @@ async def _redeem(context: AdminContext, invitation: Invitation) -> LayoutHistor
     inviter = await _check_inviter(context, invitation)
     await redeem_invitation(invitation, mesh.key, context.storage.entropy)
     before = mesh.admission.members
-    # An older release would obey this node's bans as soon as the two connect.
+    # The bans would refuse the connection, and the inviter adopts those of nodes without a role.
     await mesh.admission.forget_bans(before.banned())
     try:
         await mesh.connect_to(inviter)
