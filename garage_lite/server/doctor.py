@@ -29,8 +29,9 @@ from garage_lite.core.block.markers import (
 from garage_lite.core.block.refcount import block_refs_prefix, live_count
 from garage_lite.core.block.resync import lost_key
 from garage_lite.core.cluster.metadata_owner import foreign_metadata
-from garage_lite.core.disk.block.doctor import CORRUPT_MAX, BlockCheck
+from garage_lite.core.disk.block.doctor import CORRUPT_MAX, CopyCheck, DirectoryCheck
 from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
+from garage_lite.core.disk.block_files.doctor import FileCheck
 from garage_lite.core.disk.high_water import forget_marks, older_metadata
 from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, examine
@@ -265,6 +266,15 @@ def _note_mode(files: Files, path: str, findings: Findings) -> None:
         findings.note("secret", path, text)
 
 
+class _BlockChecks(NamedTuple):
+    packs: PackCheck
+    files: FileCheck
+
+    @property
+    def all(self) -> tuple[CopyCheck, ...]:
+        return self.packs, self.files
+
+
 def _check_contents(
     offline_node: OfflineNode,
     directories: StoppedDirectories,
@@ -276,7 +286,8 @@ def _check_contents(
     """Check the blocks and the rows. With `new`, repair them and record what is lost."""
     findings = result.findings
     add: AddRows = (lambda rows: None) if new is None else new.add
-    blocks, packs = _check_blocks(offline_node, directories, found, findings, add)
+    _check_directories(offline_node, directories, found, findings, add)
+    blocks = _check_blocks(offline_node, directories, found, findings)
     offline_node.progress("Checking the rows")
     history = _layout(found, findings)
     owner = _state(found, "state/owner", findings)
@@ -293,7 +304,7 @@ def _check_contents(
 
     open_loss = unaccepted(read_losses(offline_node.files, offline_node.metadata_dir))
     duties = _Duties(lookup, owner, has_loss=may_have_lost_rows or open_loss is not None)
-    locator = _BlockLocator(found, blocks, packs, duties, lacks_disk=bool(directories.missing))
+    locator = _BlockLocator(found, blocks, duties, lacks_disk=bool(directories.missing))
     now_us = offline_node.clock.now_us()
     checked = check_rows(
         found,
@@ -311,7 +322,7 @@ def _check_contents(
     result.lost = _describe_losses(found, lost_ranges, checked)
     result.unreadable = checked.unreadable
     result.unreadable_count = checked.unreadable_count
-    result.facts = _facts(found, blocks, packs, checked)
+    result.facts = _facts(found, blocks, checked)
     if new is None:
         return
 
@@ -319,7 +330,7 @@ def _check_contents(
     result.repairs += [f"{what}: {count}" for what, count in checked.corrected.items()]
     if found.lost and _touch_table(lost_ranges, Table.TOMBSTONE):
         new.add(tombstone_queue_rows(found, now_us))
-    result.repairs += _repair_blocks(blocks, packs, new)
+    result.repairs += _repair_blocks(blocks, new)
     # This node cannot rebuild the references of objects whose rows are on other nodes.
     new.replace_all_lost = not (result.lost or has_peers)
     new.flush()
@@ -337,26 +348,24 @@ def _rebuild_key_records(found: ExaminedStore, findings: Findings, add: AddRows)
         add([record])
 
 
-def _repair_blocks(blocks: BlockCheck, packs: PackCheck, new: NewRows) -> list[str]:
+def _repair_blocks(blocks: _BlockChecks, new: NewRows) -> list[str]:
     """Correct the index of the packs, quarantine corrupt block files, and say what was done."""
-    for row in packs.repair_rows():
+    for row in blocks.packs.repair_rows():
         new.add([row])
         new.format = FORMAT
-    return [*packs.describe_repair(), *blocks.quarantine()]
+    return [*blocks.packs.describe_repair(), *blocks.files.quarantine()]
 
 
-def _facts(
-    found: ExaminedStore, blocks: BlockCheck, packs: PackCheck, checked: RowCheckResult
-) -> dict[str, Any]:
+def _facts(found: ExaminedStore, blocks: _BlockChecks, checked: RowCheckResult) -> dict[str, Any]:
     return {
         "storeId": found.manifest.store_id.hex(),
         "sequence": found.sequence,
         "segments": len(found.manifest.sstables),
         "rows": dict(checked.rows),
-        "blockFiles": blocks.counted + packs.counted,
-        "packFiles": packs.files,
-        "packedBlocks": packs.counted,
-        "verifiedBytes": blocks.verified_bytes + packs.verified_bytes,
+        "blockFiles": sum(each.counted for each in blocks.all),
+        "packFiles": blocks.packs.files,
+        "packedBlocks": blocks.packs.counted,
+        "verifiedBytes": sum(each.verified_bytes for each in blocks.all),
         "newestStamp": checked.newest_stamp,
     }
 
@@ -400,22 +409,20 @@ class _BlockLocator:
     def __init__(
         self,
         store: ExaminedStore,
-        blocks: BlockCheck,
-        packs: PackCheck,
+        blocks: _BlockChecks,
         duties: _Duties,
         *,
         lacks_disk: bool,
     ) -> None:
         self._store = store
-        self._blocks = blocks
-        self._packs = packs
+        self._checks, self._packs = blocks.all, blocks.packs
         self._duties = duties
         self._lacks_disk = lacks_disk
         accepted = _state(store, f"state/{ACCEPTED_BLOCKS_STATE}", Findings())
         self._accepted = AcceptedBlocks(accepted or b"")
 
     def has(self, block: BlockHash) -> bool:
-        return self._packs.has(block) or self._blocks.has(block)
+        return any(each.has(block) for each in self._checks)
 
     def presence(self, block: BlockHash) -> BlockPresence:
         """Return where a block is. No block counts as lost while it may be on a missing disk."""
@@ -430,7 +437,7 @@ class _BlockLocator:
         packs = self._packs
         if self.has(block) or packs.find(block, may_lag=self._duties.may_arrive(block)):
             return BlockPresence.HERE
-        if packs.is_corrupt(block) or self._blocks.is_corrupt(block):
+        if any(each.is_corrupt(block) for each in self._checks):
             return BlockPresence.CORRUPT
         if (
             packs.is_indexed(block)
@@ -448,42 +455,52 @@ def _is_marked_lost(found: ExaminedStore, block: BlockHash) -> bool:
         return False
 
 
-def _check_blocks(
+def _check_directories(
     offline_node: OfflineNode,
     directories: StoppedDirectories,
     found: ExaminedStore,
     findings: Findings,
     add: AddRows,
-) -> tuple[BlockCheck, PackCheck]:
-    used = [each for each in offline_node.data_dirs if each.path in directories.to_read]
+) -> None:
     skipped = directories.paths(Presence.EMPTIED, Presence.REPLACED)
-    blocks = BlockCheck(offline_node.files, offline_node.data_dirs, findings, skipped)
+    check = DirectoryCheck(offline_node.files, offline_node.data_dirs, findings, skipped)
     remembered = _remembered(found, findings)
     node, is_single = _check_key(offline_node, found, findings)
     if node is not None and found.losses:
-        own = blocks.own_directories(node)
+        own = check.own_directories(node)
         if not own.keys() <= remembered.keys():
             findings.damage(DERIVED_CHECK, found.directory, "the list of data directories is lost")
             remembered |= own
             add([(_state_row(_DIRECTORIES_STATE), encode_remembered(remembered))])
-    blocks.check_markers(remembered, node if is_single else None, directories.emptied_ids)
+    check.check_markers(remembered, node if is_single else None, directories.emptied_ids)
     for path in directories.missing:
         text = "its blocks were not checked, and no block is taken for lost while it is missing"
         findings.damage("data directory", path, text)
+    check.check_temporary()
 
+
+def _check_blocks(
+    offline_node: OfflineNode,
+    directories: StoppedDirectories,
+    found: ExaminedStore,
+    findings: Findings,
+) -> _BlockChecks:
     def report_progress(count: int) -> None:
         if count % 100 == 0:
             offline_node.progress(f"Checking block files: {count}")
 
-    blocks.walk(offline_node.verify, report_progress)
+    used = [each for each in offline_node.data_dirs if each.path in directories.to_read]
+    files = FileCheck(offline_node.files, used, findings)
+    files.walk(offline_node.verify, report_progress)
     packs = PackCheck(found, used, partial(_is_referenced, found), findings)
     packs.walk(offline_node.verify, lambda count: offline_node.progress(f"Checking packs: {count}"))
-    if (blocks.counted or packs.counted) and not found.sequence and findings.sound:
+    blocks = _BlockChecks(packs, files)
+    if any(each.counted for each in blocks.all) and not found.sequence and findings.sound:
         findings.damage("row", found.directory, "there are block files, but all rows are missing")
-    if max(len(blocks.corrupt), len(packs.bad)) >= CORRUPT_MAX:
+    if any(each.unusable >= CORRUPT_MAX for each in blocks.all):
         text = f"one run handles {CORRUPT_MAX} unusable blocks: repeat the repair for the others"
         findings.damage("block file", offline_node.data_dirs[0].path, text)
-    return blocks, packs
+    return blocks
 
 
 def _describe_losses(
@@ -507,7 +524,7 @@ def _record_loss(
     """Leave the outcome for the running node to report, before the repair takes effect."""
     files, directory = offline_node.files, offline_node.metadata_dir
     now_ms = offline_node.clock.now_ms()
-    # An older release repaired without rebuilding references, and recorded no loss.
+    # Stored metadata may have had a repair that rebuilt no references and recorded no loss.
     was_repaired = bool(found.manifest.damage) or REFERENCE_CHECK in result.damaged_checks
     if (found.losses and not is_rebuilt) or (was_repaired and result.unreadable):
         details = (*result.lost, *found.manifest.damage, *found.losses)

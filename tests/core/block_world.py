@@ -1,4 +1,4 @@
-"""A block store on a simulated disk, with a workload and the invariants to check after a crash.
+"""Block files on a simulated disk, with a workload and the invariants to check after a crash.
 
 The workload records its progress as marks in the disk's journal. Marks such as `acked` and
 `deleting` are what a client has observed, so they must hold after a power failure at any later
@@ -17,7 +17,8 @@ from garage_lite.core.disk.block.context import BlockOptions
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import BlockMissing, NodeError
 from garage_lite.core.ids import BlockHash
-from tests.core.blocks_on_disk import named, noise, open_on_trial, put_batch
+from tests.core.block_files import put_files
+from tests.core.blocks_on_disk import named, noise, open_without_index
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimEntropy
 
@@ -61,7 +62,7 @@ class World:
 
     async def open(self, directories: dict[str, int], fsync: bool = True) -> PackedBlocks:
         wanted = [DataDirectory(path, capacity) for path, capacity in directories.items()]
-        self.store = await open_on_trial(
+        self.store = await open_without_index(
             self.files,
             wanted,
             self.state,
@@ -75,24 +76,11 @@ class World:
         block = named(plain)
         self.files.mark(("putting", block))
         try:
-            await put_batch(self.store, [(block, [plain[:300], plain[300:]])], compress=True)
-        except NodeError:
+            await put_files(self.store, [(block, [plain])], compress=True)
+        except (NodeError, OSError):
             self.refused += 1
         else:
             self.files.mark(("acked", block))
-
-    async def put_batch(self, contents: list[bytes]) -> None:
-        assert self.store is not None
-        blocks = [(named(plain), [plain]) for plain in contents]
-        for block, _ in blocks:
-            self.files.mark(("putting", block))
-        try:
-            await put_batch(self.store, blocks, compress=True)
-        except NodeError:
-            self.refused += 1
-        else:
-            for block, _ in blocks:
-                self.files.mark(("acked", block))
 
     async def delete(self, plain: bytes) -> None:
         assert self.store is not None

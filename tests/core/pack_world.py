@@ -20,9 +20,7 @@ from tests.core.blocks_on_disk import allow_freeing
 
 
 @asynccontextmanager
-async def packed_blocks(
-    files, root, *, names=("data",), packs=True, clock=None, entropy=None, **options
-):
+async def packed_blocks(files, root, *, names=("data",), clock=None, entropy=None, **options):
     """Open the store in `root`/meta and the data directories `root`/NAME."""
     clock, entropy = clock or SystemClock(), entropy or SystemEntropy()
     settings = MetadataOptions(suffix_bytes=SUFFIX_BYTES, log_file_bytes=256 * 1024)
@@ -39,8 +37,6 @@ async def packed_blocks(
         )
         allow_freeing(store)
         try:
-            if packs:
-                await store.enable_packs()
             yield store
         finally:
             await store.close()

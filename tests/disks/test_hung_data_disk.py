@@ -10,7 +10,6 @@ from garage_lite.config import from_table
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core import optional
 from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk import monitor
 from garage_lite.core.disk.block import jobs
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -24,15 +23,14 @@ from garage_lite.core.workers.registry import Workers
 from garage_lite.node import Platform, running_node
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.s3.protocol.errors import as_s3_error
+from tests.core.block_files import write_block_file
 from tests.core.blocks_on_disk import (
-    MemoryState,
     allow_freeing,
     named,
     noise,
-    open_on_trial,
     put_batch,
 )
-from tests.core.pack_world import compact_once
+from tests.core.pack_world import compact_once, packed_blocks
 from tests.core.store.world import World
 from tests.disks.faulty_files import FaultyFiles
 from tests.support.node_settings import settings
@@ -154,27 +152,24 @@ async def test_a_late_punch_spares_the_block_that_was_stored_again(tmp_path, fil
 
 @contextlib.asynccontextmanager
 async def single_files(root, files):
-    """Like `two_disks`, for a store that writes a file for each block."""
-    state, faulty = MemoryState(), files.disk(root / "bad")
-    bad, good = (DataDirectory(f"{root}/{name}", 1) for name in ("bad", "good"))
-    for content, directories in ((BAD, [bad]), (GOOD, [DataDirectory(bad.path, None, True), good])):
-        store = await open_on_trial(files, directories, state, state.entropy)
-        await put_batch(store, [(named(content), [content])], compress=False)
-        await store.close()
-    store = await open_on_trial(files, [bad, good], state, state.entropy)
-    yield store, faulty, by_name(store, "bad")
-    await store.close()
+    """Like `two_disks`, with a block file on each disk."""
+    faulty = files.disk(root / "bad")
+    async with packed_blocks(files, root, names=("bad", "good")):
+        for name, content in (("bad", BAD), ("good", GOOD)):
+            write_block_file(files, f"{root}/{name}", named(content), content)
+    async with packed_blocks(files, root, names=("bad", "good")) as store:
+        yield store, faulty, by_name(store, "bad")
 
 
-async def test_a_late_deletion_spares_the_file_that_was_stored_again(tmp_path, files):
+async def test_a_late_deletion_spares_the_block_that_was_stored_again(tmp_path, files):
     async with single_files(tmp_path, files) as (store, faulty, directory):
-        remove_all = store.single_files.remove_all
+        remove_all = store.unindexed.changes.remove_all
 
         def hang_and_remove(*arguments):
             faulty.hang()
             return remove_all(*arguments)
 
-        store.single_files.remove_all = hang_and_remove
+        store.unindexed.changes.remove_all = hang_and_remove
         deletion = asyncio.create_task(store.delete(named(BAD)))
         await let_hang(faulty, directory, STALL_SECONDS)
         with pytest.raises(DiskUnavailable):

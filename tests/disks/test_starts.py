@@ -135,7 +135,7 @@ async def test_a_node_starts_without_an_added_disk_and_uses_it_when_it_returns(b
     async with box.running(survey=survey) as store:
         expected = DiskState.NOT_RESPONDING if fault == "hung" else DiskState.MISSING
         assert box.directory().disk.state is expected
-        assert store.writes_packs and not store.has_single_files
+        assert store.is_fully_indexed
         await put_batch(store, [(named(LATER), [LATER])], compress=False)
         await box.assert_stored(FIRST, LATER)
         await box.assert_unavailable(SECOND)
@@ -239,8 +239,10 @@ async def test_packs_that_the_index_lacks_are_found_when_their_disk_returns(box)
 async def test_a_read_only_disk_is_read_and_takes_writes_again(box, names):
     box.second.is_read_only = True
     before = box.contents()
-    async with box.running(names) as store:
-        assert box.directory().disk.state is DiskState.READ_ONLY and store.writes_packs
+    async with box.running(names):
+        assert (
+            box.directory().disk.state is DiskState.READ_ONLY and box.directory().has_current_format
+        )
         await box.assert_stored(SECOND)
         assert box.contents() == before
         box.files.recover()
@@ -256,7 +258,7 @@ async def test_a_bad_sector_in_the_marker_leaves_the_blocks_readable(box, is_our
         (box.root / "second" / POSITION_NAME).write_bytes(b"of another node's metadata")
     async with box.running():
         await (box.assert_stored if is_ours else box.assert_unavailable)(SECOND)
-        assert box.store.writes_packs
+        await box.put(LATER, "first")
 
 
 async def test_an_emptied_disk_is_neither_needed_nor_used_until_it_is_made_new(box):

@@ -14,8 +14,9 @@ from garage_lite.core.errors import DiskFull, DiskUnavailable
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
 from garage_lite.core.store.multipart.service import CreateUploadRequest, PartRequest
-from garage_lite.core.workers.block.convert import convert
+from garage_lite.core.workers.block_files.convert import convert
 from garage_lite.web.s3.protocol.errors import as_s3_error
+from tests.core.block_files import put_files
 from tests.core.blocks_on_disk import allow_freeing, named, noise, put_batch
 from tests.core.pack_world import compact_once, maintain, packed_blocks
 from tests.disks.faulty_files import FaultyFiles
@@ -27,7 +28,6 @@ from tests.support.objects import Bytes
 from tests.support.waiting import until_async
 
 CHANGES = ("write", "sync", "sync_directory", "truncate", "punch_hole", "remove", "rename")
-FORMATS = pytest.mark.parametrize("packs", [True, False], ids=["packs", "single files"])
 
 
 def two_disks(host=None):
@@ -173,7 +173,6 @@ async def test_an_upload_begins_where_all_of_it_fits_and_stays_on_a_disk_that_be
 # --- a write that fails goes to the other disk
 
 
-@FORMATS
 @pytest.mark.parametrize(
     ("call", "number", "state"),
     [
@@ -187,9 +186,9 @@ async def test_an_upload_begins_where_all_of_it_fits_and_stays_on_a_disk_that_be
     ],
 )
 @simulated
-async def test_a_failed_write_goes_to_the_other_disk(packs, call, number, state):
+async def test_a_failed_write_goes_to_the_other_disk(call, number, state):
     files = SimFiles()
-    async with simulated_store(files, packs=packs) as store:
+    async with simulated_store(files) as store:
         *contents, later = destined_for(store, "a", 4)
         files.fail_if(failing((call,), number, "/a/"))
         await put_blocks(store, *contents)
@@ -202,15 +201,14 @@ async def test_a_failed_write_goes_to_the_other_disk(packs, call, number, state)
     for path in after_a_power_cut.paths():
         if path.startswith("/a/") and path.count("/") > 2:
             after_a_power_cut.remove(path)
-    async with simulated_store(after_a_power_cut, seed=1, packs=packs) as store:
+    async with simulated_store(after_a_power_cut, seed=1) as store:
         await assert_stored(store, [*contents, later])
 
 
-@FORMATS
 @simulated
-async def test_a_write_that_no_disk_takes_is_unavailable_until_one_recovers(packs):
+async def test_a_write_that_no_disk_takes_is_unavailable_until_one_recovers():
     files = SimFiles()
-    async with simulated_store(files, packs=packs) as store:
+    async with simulated_store(files) as store:
         faults = {"/a/": errno.EROFS, "/b/": errno.EIO}
         files.fail_if(lambda call, path: faults.get(path[:3], 0) * (call == "write"))
         with pytest.raises(DiskUnavailable, match=r"write \(in /a\); .*write \(in /b\)") as refused:
@@ -336,13 +334,13 @@ async def test_refused_writes_are_reported_whatever_the_free_space_says():
 @simulated
 async def test_a_disk_that_must_not_change_loses_nothing_to_deletes_or_upkeep(event):
     files = SimFiles()
-    async with simulated_store(files, packs=False) as store:
+    async with simulated_store(files) as store:
         single, *contents = destined_for(store, "a", 7, 20_000)
-        await put_blocks(store, single)
+        await put_files(store, [(named(single), [single])], compress=False)
     async with simulated_store(files, seed=1) as store:
         a = directory(store, "a")
         await put_blocks(store, *contents)
-        _, copies = await store.single_files.next_leaf(a, 0)
+        _, copies = await store.unindexed.next_leaf(a, 0)
         await store.compaction.retire(list(store.packs.appender.open_packs.values()))
         a.disk.note(event)
         calls = []

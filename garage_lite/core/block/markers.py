@@ -5,7 +5,7 @@ any block is written or declared lost, the node can thus distinguish an empty di
 unmounted disk, a different disk, another node's data and a newer format.
 
     garage-lite data directory
-    format 2           1 until pack files may be written
+    format 2           1 in a directory that has never been allowed pack files
     id 6f1c...            16 random bytes, hex
     node 9a02...          the owning node, for human readers
 
@@ -153,11 +153,11 @@ def decode_remembered(data: bytes | None) -> dict[bytes, KnownDirectory]:
 
 
 def marker_text(id: bytes, node: str) -> str:
-    return f"{_TITLE}\nformat {FILES_FORMAT}\nid {id.hex()}\nnode {node}\n"
+    return f"{_TITLE}\nformat {FORMAT}\nid {id.hex()}\nnode {node}\n"
 
 
-def with_packs(text: str) -> str:
-    """Return a marker with the format that allows pack files, which older releases refuse."""
+def with_current_format(text: str) -> str:
+    """Return a marker with the format that allows pack files."""
     return text.replace(f"\nformat {FILES_FORMAT}\n", f"\nformat {FORMAT}\n", 1)
 
 

@@ -104,7 +104,7 @@ class Placement:
         return count
 
     def encode(self) -> bytes:
-        """The last field listed each slice's former directories. Releases use it only as a hint."""
+        """The last field is unused. Stored rows may list each slice's former directories there."""
         ids = sorted(set(self.primary))
         number = {id: index for index, id in enumerate(ids)}
         return encode(TAG, [ids, bytes(number[id] for id in self.primary), []])

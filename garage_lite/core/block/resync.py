@@ -13,11 +13,10 @@ As a result, an earlier check is never lost to a later one. A later check is rep
 one, which restarts the deletion delay if the block turns out to be unreferenced.
 
 The index row of a forwarded block is due at time 0, and its value continues with the node that has
-the block and with its size. Older releases ignore the value.
+the block and with its size.
 
 A LOST_BLOCK row tells the doctor that a queued block is not just late. It is removed with the
 entry. If the block has a copy, that counts as unreadable after a restart until it has been read.
-Releases up to 0.2.0 ignore the row, and 0.3.0 ignores its value.
 
 The decision is a pure function of the queue entry, the block's state and the time. Retries back off
 as in Garage, from 60 s doubling up to 64 min.

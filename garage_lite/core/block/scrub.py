@@ -4,7 +4,7 @@ All blocks are read and verified every 25 to 35 days, as in Garage. The random p
 from scrubbing at the same time. The state is one small row, saved every minute so that the scrub
 resumes after a restart. `TRANSITIONS` defines the commands.
 
-A run reads the single files of each directory, and then each pack from its start to its end, so
+A run reads the block files of each directory, and then each pack from its start to its end, so
 that a hard disk does not seek for every block.
 """
 
@@ -29,10 +29,9 @@ CHECKPOINT_US: Final = 60_000_000
 RANDOM_BYTES: Final = 4
 AFTER_PACKS: Final = b"\xff" * 16
 """The `pack` of a run that looks for orphans. Its `leaf` is then the beginning of the next hash.
-No id is greater, so earlier releases also take it to mean that all packs are done."""
+No id is greater."""
 _IN_PACKS: Final = bytes(ID_BYTES)
-"""Precedes a pack's id in place of a directory's. It sorts before every directory, so a release
-that does not know it starts the run again."""
+"""Precedes a pack's id in place of a directory's."""
 
 
 class ScrubPhase(IntEnum):
@@ -60,7 +59,7 @@ TRANSITIONS: Final[dict[tuple[ScrubPhase, str], ScrubPhase]] = {
 
 
 class ScrubGaps(NamedTuple):
-    """What the current or last run has not checked. It has its own row, which releases ignore."""
+    """What the current or last run has not checked. It has its own row."""
 
     unreadable: int = 0
     disk: bool = False
@@ -114,7 +113,7 @@ class ScrubState:
 
     @property
     def pack(self) -> bytes | None:
-        """The current pack, or None while single files are read. Smaller ids are done."""
+        """The current pack, or None while block files are read. Smaller ids are done."""
         is_pack = len(self.directory) > ID_BYTES and self.directory.startswith(_IN_PACKS)
         return self.directory[ID_BYTES:] if is_pack else None
 
@@ -169,7 +168,7 @@ class ScrubState:
     def progress(self, ids: Sequence[bytes], packs: Mapping[bytes, int]) -> float:
         """Return the completed fraction of the run, from 0 to 1.
 
-        `ids` are the directories that may have single files, and `packs` has the size of each pack.
+        `ids` are the directories that may have block files, and `packs` has the size of each pack.
         Each of the directories counts as much as all packs together.
         """
         total = sum(packs.values())

@@ -1,4 +1,4 @@
-"""Local persistent storage of one node: the metadata store and the block files. It knows nothing of
+"""Local persistent storage of one node: the metadata store and the blocks. It knows nothing of
 peers or clients.
 
     replica          applies table changes to the metadata store as durable records
@@ -16,6 +16,7 @@ peers or clients.
     unsaved_errors   the disks' I/O errors, while the metadata can't be written
     fs               file system primitives and Linux system information
     lsm              the metadata store: file I/O and background work of the LSM tree
-    block            the data directories, and blocks that have a file each
+    block            the data directories, and what all blocks in them share
+    block_files      reading the blocks of data format 1, which have a file each
     pack             blocks in pack files
 """

@@ -5,20 +5,19 @@ A node keeps a high-water mark in `metadata_dir` and in each data directory:
     garage-lite-position = store id (16) | sequence (8) | has stopped (1) | CRC-32 (4) | copy (4)
                            | epoch (8) | CRC-32 of the first three fields and the epoch (4)
 
-`copy` repeats the CRC. Version 0.2.0 neither reads nor writes it, so it shows which release
-wrote the mark last.
+`copy` repeats the CRC. A mark that 0.2.0 wrote last has none that matches.
 
-Only the mark in `metadata_dir` has an epoch. Releases up to 0.3.0 leave it as it is, so its CRC
-fails once one of them has run. The node then chooses another, which ends the validity of what those
-releases do not maintain (core/table/file_index.py).
+Only the mark in `metadata_dir` has an epoch. Its CRC fails if 0.3.0 or older wrote the mark last.
+The node then chooses another, which ends the validity of the file indexes, because those releases
+did not maintain them (core/table/file_index.py).
 
 The mark is overwritten in place with a sequence number that is already durable, so a mark that is
 ahead of the store proves that records are gone. A mark that is missing, torn or out of date proves
 nothing, and is ignored.
 
-Older releases do not update the marks. If one of them may have run last, the files are examined
-instead: a snapshot differs from a store that was in use, and packs that the index does not know
-were written with newer metadata.
+A store that 0.1.0 used last has no marks, or outdated ones. Its files are examined instead: a
+snapshot differs from a store that was in use, and packs that the index does not know were written
+with newer metadata.
 """
 
 from __future__ import annotations
@@ -68,7 +67,7 @@ def read_mark(files: Files, directory: str) -> Mark | None:
 
 
 def read_epoch(files: Files, directory: str) -> bytes:
-    """Return the epoch, or nothing if an older release has written the mark. Raises OSError."""
+    """Return the epoch, or nothing if the mark has no valid one. Raises OSError."""
     start = _FIELDS.size + 2 * _CRC_BYTES
     path, size = f"{directory}/{POSITION_NAME}", start + EPOCH_BYTES + _CRC_BYTES
     content = read_whole(files, path, size) or b""

@@ -3,7 +3,7 @@
 It is outside the metadata store, so that it outlasts damage to the store and a return to a
 snapshot. It has two copies of fixed size (`core/health/losses.py`), which are overwritten in place,
 one after the other. A change therefore needs no free space, and a power cut or a bad sector leaves
-one copy. Older releases do not open the file.
+one copy.
 
 The functions block, and are for a stopped node. A running node uses `LossRecord`.
 """

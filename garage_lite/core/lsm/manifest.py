@@ -33,7 +33,7 @@ FORMAT: Final = 2
 """The newest format version of everything that a node stores. Format 2 adds pack files.
 
 Increment it for any change that an older release cannot read. That release reads the manifest first
-and then stops. A store keeps its format until core/workers/format_upgrade.py raises it.
+and then stops. A store keeps its format until core/disk/block/data_format.py raises it.
 """
 FORMAT_MIN: Final = 1
 """The oldest format that this release can read."""
@@ -77,7 +77,7 @@ class LsmManifest:
     before this manifest. Files created later are found by their names."""
     damage: tuple[str, ...] = ()
     sstables: tuple[SSTableEntry, ...] = ()
-    format: int = FORMAT_MIN
+    format: int = FORMAT
     """The format of the node's data. It never decreases."""
 
 

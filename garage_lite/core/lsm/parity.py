@@ -17,7 +17,7 @@ be longer than its group is cut to that length.
 A group has one stripe for every 32 pages, and at least two, because 4 KiB of damage need not be
 aligned. A parity file therefore takes 3.2% of a large SSTable, and less than 5% from 168 KiB on.
 
-Older releases ignore parity files, and may leave one whose SSTable is gone or has been replaced.
+A store may have a parity file whose SSTable is gone or has been replaced.
 The header tells such a file from a damaged one. A parity file is never the judge of an SSTable:
 only the SSTable's own checksums decide whether it is damaged and whether a repair is right.
 """

@@ -14,7 +14,6 @@
     bucket_restore   restores a bucket to an earlier time, or undoes one author's changes
     restore_actions  carries out its plan for one key
     restore_progress how far a restore has come, and what it tells the alerts
-    format_upgrade   moves the store to the current data format once an update is final
     losses           notices losses, and does what follows from them
     high_water       records how far the metadata has come, to detect older metadata
     copy_check       when this node last had every acknowledged write
@@ -25,5 +24,6 @@
     membership/      the ways out for a node that was removed
     folders/         moves, copies, deletions and restores of folders
     block/           workers that maintain blocks
+    block_files/     moves the blocks of data format 1 into packs
     table/           workers that maintain metadata tables
 """

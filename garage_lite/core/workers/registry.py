@@ -223,8 +223,8 @@ class Workers:
         self.runner.add(LimitCompactionWorker(store.files.space, sync.store.compact, store.clock))
         store.files.compaction.is_in_doubt = in_doubt
         self.runner.add(PackWorker(store, store.files))
-        if store.files.has_single_files or not store.files.writes_packs:
-            from garage_lite.core.workers.block.convert import ConversionWorker
+        if not store.files.is_fully_indexed:
+            from garage_lite.core.workers.block_files.convert import ConversionWorker
 
             self.runner.add(ConversionWorker(store, store.files, self.variables))
         if state.get(BLOCKS_LOST):

@@ -79,7 +79,7 @@ def test_an_empty_marker_takes_a_directory_over() -> None:
         (with_marker(B), KNOWN, "the same directory"),
         (PathState(True, "hello\n"), KNOWN, "not a Garage Lite marker"),
         (
-            PathState(True, marker_text(A, "me").replace("format 1", "format 3")),
+            PathState(True, marker_text(A, "me").replace("format 2", "format 3")),
             KNOWN,
             "newer version",
         ),

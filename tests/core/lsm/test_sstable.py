@@ -132,7 +132,7 @@ def test_a_newer_manifest_is_refused_in_plain_words() -> None:
 def test_a_manifest_too_old_for_us_is_refused_in_plain_words(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    data = encode_manifest(MANIFEST)
+    data = encode_manifest(replace(MANIFEST, format=1))
     monkeypatch.setattr("garage_lite.core.lsm.manifest.FORMAT_MIN", 2)
     with pytest.raises(DataDirError, match="an intermediate version first"):
         decode_manifest(data)

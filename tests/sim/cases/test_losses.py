@@ -19,6 +19,7 @@ from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.workers.block.repair import BlockCountRepair
 from garage_lite.node import Node
+from tests.core.block_files import put_files
 from tests.core.blocks_on_disk import put_batch
 from tests.sim.cases.limited_space import (
     BLOCK,
@@ -114,14 +115,8 @@ def test_older_metadata_is_a_loss(
 def test_new_metadata_beside_old_blocks_is_a_loss(has_marks: bool, has_packs: bool) -> None:
     async def test(cluster: Cluster) -> None:
         (sim,) = cluster.nodes
-        if not has_packs:
-            await sim.stop()
-            cluster.empty(0)
-            sim.is_on_trial = True
-            await cluster.start()
-        await sim.run(
-            lambda node: put_batch(node.storage.blocks.store.files, [block()], compress=False)
-        )
+        put = put_batch if has_packs else put_files
+        await sim.run(lambda node: put(node.storage.blocks.store.files, [block()], compress=False))
         await sim.stop()
         if not has_marks:
             as_if_by_the_release(sim.files)

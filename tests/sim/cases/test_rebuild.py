@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import random
+from collections.abc import Sequence
 
 import pytest
 
@@ -20,6 +21,7 @@ from garage_lite.core.workers import registry
 from garage_lite.core.workers.block import resync
 from garage_lite.core.workers.runtime.variables import RESYNC_BANDWIDTH, RESYNC_TRANQUILITY
 from garage_lite.node import Node
+from tests.core.block_files import put_files
 from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.workers.block.block_node import always_used, data_id
 from tests.sim.cases.bulk import queue_of
@@ -42,15 +44,21 @@ def reference(block: bytes, *, deleted: bool = False) -> Update:
     return Update(block_refs_prefix(block) + data_id(1), BlockRef(BUCKET.id, deleted).encode())
 
 
-async def plant_blocks(cluster: Cluster, count: int = FEW, size: int = SIZE) -> None:
-    """Give every node the same referenced blocks, without the cost of uploads."""
+async def plant_blocks(
+    cluster: Cluster, count: int = FEW, size: int = SIZE, in_files: Sequence[SimNode] = ()
+) -> None:
+    """Give every node the same referenced blocks, without the cost of uploads.
+
+    The nodes `in_files` get a file for each block.
+    """
     blocks = [(named(plain), [plain]) for plain in (noise(n, size) for n in range(count))]
 
     async def store(node: Node) -> None:
         store = node.workers.store
+        keep = put_files if any(each.running is node for each in in_files) else put_batch
         for first in range(0, count, 50):
             some = blocks[first : first + 50]
-            await put_batch(store.files, some, compress=False)
+            await keep(store.files, some, compress=False)
             await store.write([reference(block) for block, _ in some])
 
     await asyncio.sleep(15)
@@ -270,13 +278,10 @@ def test_a_block_that_is_deleted_on_its_way_stays_queued_for_deletion() -> None:
 @pytest.mark.parametrize("senders", ["no bulk reads", "single files"])
 def test_the_queue_fetches_what_no_peer_lists(senders: str) -> None:
     async def test(cluster: Cluster) -> None:
-        for node in cluster.nodes[:2]:
-            if senders == "no bulk reads":
+        if senders == "no bulk reads":
+            for node in cluster.nodes[:2]:
                 serve_no_bulk_reads(node)
-            else:
-                queue_of(node).store.files.writes_packs = False
-                await node.run(lambda one: one.storage.blocks.store.files.look_for_single_files())
-        await plant_blocks(cluster)
+        await plant_blocks(cluster, in_files=cluster.nodes[:2] if senders == "single files" else ())
         node = await lose_data_disk(cluster)
         await complete(cluster, node)
         assert queue_of(node).durations.count() >= FEW and not queue_of(node).failed

@@ -109,13 +109,11 @@ def broken_indexes(run: Run) -> list[str]:
 
 
 def unreclaimed(run: Run) -> list[str]:
-    """Check that compaction and conversion have done their work."""
+    """Check that compaction has done its work, and that every block is in a pack."""
     wrong = []
     for node in run.cluster.serving():
         lines = wasted_space(node.running.metadata, node.files, run.cluster.pack_bytes)
-        lines += [
-            f"{extent.path} was not converted" for extent in single_files(node.files).values()
-        ]
+        lines += [f"{extent.path} is not in a pack" for extent in single_files(node.files).values()]
         wrong += [f"node {node.number}: {line}" for line in lines]
     return wrong
 

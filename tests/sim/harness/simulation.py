@@ -131,7 +131,7 @@ async def _begin(workload: Workload, seed: int, loop: SimLoop) -> Run:
 
 
 def _vary_disks(cluster: Cluster, *, with_trials: bool) -> None:
-    """Give some nodes a file system without holes, and let some begin with single files."""
+    """Give some nodes a file system without holes, and let some begin on trial."""
     chance = random.Random(f"disks {cluster.seed}")
     for node in cluster.nodes:
         node.files.has_holes = chance.random() < 0.7

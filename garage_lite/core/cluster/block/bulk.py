@@ -8,7 +8,7 @@
 `block/list-part` skips the parts that it has just given to other peers. Peers that copy at the same
 time thus get different blocks, each at its own pace, and this node's disk is read once.
 
-The first cursor is empty. A listing is only a hint: it leaves out single files and very large
+The first cursor is empty. A listing is only a hint: it leaves out block files and very large
 blocks, and may miss a block that compaction moves. The client is core/workers/block/bulk_fetch.py.
 """
 

@@ -24,9 +24,9 @@
 A block is verified before it is stored and before it is sent. A put appends and syncs the block,
 and then writes its references, their companion rows and its index rows as one WAL record.
 Concurrent puts share both syncs. The block comes first, because a reference without its block would
-go unnoticed. If the record cannot be written, compaction reclaims the appended block, or resync a
-single file. The scrub finds the unreferenced blocks that a crash leaves. The block and the rows are
-durable when the response is sent.
+go unnoticed. If the record cannot be written, compaction reclaims the appended block. The scrub
+finds the unreferenced blocks that a crash leaves. The block and the rows are durable when the
+response is sent.
 
 A put with a ticket may instead be staged: the block is appended, and the sync and the record wait
 for a commit of many blocks. Older versions ignore the ticket.

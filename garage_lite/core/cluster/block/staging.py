@@ -116,9 +116,8 @@ class StagedBatch:
     async def queue_unreferenced(self) -> None:
         """Queue the blocks for deletion that are stored without a live reference.
 
-        That happens if the references were deleted before they were committed. Before packs are
-        enabled, it also happens without a commit, since a single file is part of the store at once.
-        Raises DiskFull, StorageFailed or Unavailable.
+        That happens if the references were deleted before they were committed. Raises DiskFull,
+        StorageFailed or Unavailable.
         """
         store = self._store
         rows = [

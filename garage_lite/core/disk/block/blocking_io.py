@@ -1,4 +1,4 @@
-"""Blocking operations on a block's copy, whether it is a pack record or a single file.
+"""Blocking operations on a block's copy, whether it is a pack record or a block file.
 
 Every method blocks and runs on a pool thread. The caller serializes operations on the same block.
 Operations on different blocks run concurrently, so shared state is only accessed by calls that are

@@ -1,4 +1,4 @@
-"""What the packs and the single files of one block store share: threads, counters and damage.
+"""What the packs and the block files of one block store share: threads, counters and damage.
 
 Recently read small blocks are cached in memory after verification. A website page is a typical
 example: it is requested repeatedly, and waking a thread to read it costs more than the rest of the
@@ -61,6 +61,8 @@ class BlockOptions:
     """Number of reader threads of each disk. Half as many write to it, and half as many compress
     for all disks."""
     pack_bytes: int = PACK_BYTES
+    update_final: asyncio.Event | None = None
+    """During an update's trial, an event that is set once the node can no longer fall back."""
 
 
 @dataclass(slots=True)

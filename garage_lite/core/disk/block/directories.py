@@ -37,7 +37,7 @@ from garage_lite.core.block.markers import (
     readable_id,
     remember,
     still_emptied,
-    with_packs,
+    with_current_format,
 )
 from garage_lite.core.block.pack_format import FOLDER
 from garage_lite.core.block.placement import ID_BYTES, DirectoryWeight, Placement, place
@@ -72,7 +72,6 @@ log = logging.getLogger(__name__)
 
 TEMPORARY: Final = "tmp"
 BACKUP_CACHE: Final = "backup-cache"
-"""It is not in TEMPORARY, because older releases fail to start if that holds a folder."""
 RESERVE_BYTES_MAX: Final = GIB
 RESERVE_PART: Final = 100
 """1/RESERVE_PART of the file system is kept free, up to RESERVE_BYTES_MAX."""
@@ -116,8 +115,12 @@ class BlockDirectory:
         self.keeps_partial_extents = False
         self.openings = 0
         """How often the directory has been opened. What is cached about it ends with each time."""
-        self.takes_packs = False
-        """Whether opening the directory also does what `allow_packs` does."""
+        self.is_copied = False
+        """Whether emptying has copied all that it holds, so that no block is looked for in it."""
+        self.has_old_marker = False
+        """Whether its marker was last seen with a format below the current one."""
+        self.format_obstacle: str | None = None
+        """Why its format or that of the metadata was not raised (`data_format.py`)."""
         self._reserve = reserve
         self._marker = f"{directory.path}/{MARKER_NAME}"
         self.files = MonitoredFiles(disks)
@@ -201,26 +204,42 @@ class BlockDirectory:
         )
         return NotReadBack(coded("disk.job.not_read_back", text, path=self.path))
 
+    @property
+    def has_current_format(self) -> bool:
+        return not self.has_old_marker and self.format_obstacle is None
+
+    def format_error(self) -> DiskUnavailable:
+        path, why = self.path, self.format_obstacle
+        if why is None:  # Its disk has returned since the last attempt.
+            return DiskUnavailable(f"{path} takes no data until the data format has been raised")
+        return DiskUnavailable(f"{path} takes no data until the data format has been raised: {why}")
+
+    def check_format(self) -> None:
+        """Raise DiskUnavailable unless the formats allow pack files here."""
+        if not self.has_current_format:
+            raise self.format_error()
+
     def check_room(self, size: int) -> None:
-        """Raise DiskUnavailable if the disk is unmounted, and DiskFull unless `size` bytes fit."""
+        """Raise DiskUnavailable or DiskFull unless it can take `size` bytes of new blocks."""
         if not self.mounted():
             raise self.missing_error()
         if not self.has_room(size):
             raise self.full_error()
+        self.check_format()
 
-    def allow_packs(self) -> None:
-        """Raise the marker's format durably, unless the disk is missing. Raises OSError."""
-        if self.has_own_marker():
-            self._raise_format(self.files)
+    def raise_marker(self) -> None:
+        """Give the marker the current format, durably. Raises OSError, DiskUnavailable."""
+        self.check_mounted()
+        if (marker := self._recognized_marker(self.files)) is None:
+            raise self.missing_error()
+        # It is written even if it reads as current, because the last attempt may not be durable.
+        content = with_current_format(marker).encode()
+        _replace_beside_marker(self.files, self.path, MARKER_NAME, content)
+        self.has_old_marker = False
 
     def create_file(self, name: str) -> None:
         """Create an empty file beside the marker. Raises OSError."""
         _replace_beside_marker(self.files, self.path, name, b"")
-
-    def _raise_format(self, files: Files) -> None:
-        marker = self._recognized_marker(files) or ""
-        if with_packs(marker) != marker:
-            _replace_beside_marker(files, self.path, MARKER_NAME, with_packs(marker).encode())
 
     def _marker_text(self, files: Files) -> str | None:
         content = read_whole(files, self._marker, _MARKER_BYTES_MAX)
@@ -247,25 +266,25 @@ class BlockDirectory:
         return bool(here) and here in stores
 
     def _recognized_marker(self, files: Files) -> str | None:
-        """Like `_marker_text`, but one bad sector does not put all the blocks out of reach. Older
-        releases refuse an unreadable marker, so its format needs no change."""
+        """Like `_marker_text`, but one bad sector does not put all the blocks out of reach."""
         try:
             return self._marker_text(files)
         except OSError as error:
             if error.errno not in DISK_ERRNOS or not self._has_own_position(files):
                 raise
             self.disk.note_error(error, is_write=False)
-            return with_packs(marker_text(self.id, ""))
+            return marker_text(self.id, "")
 
     def _open(self, files: Files) -> bool:
         text = self._recognized_marker(files)
-        if readable_id(text) != self.id:
+        if text is None or readable_id(text) != self.id:
             self.disk.note(DiskEvent.VANISHED, DISK_MISSING if text is None else _OTHER_DISK)
             return False
         if f"{FOLDER}/" in files.names(self.path):
             files.names(f"{self.path}/{FOLDER}")  # No pack is found without this list.
         self.reserve_bytes = self.disk.reserve_bytes = reserve_of(files, self.path, self._reserve)
         self.keeps_partial_extents = files.keeps_partial_extents(self.path)
+        self.has_old_marker = with_current_format(text) != text
         if not self.read_only:
             self._try_writing(files)
         self.openings += 1
@@ -276,8 +295,6 @@ class BlockDirectory:
         """A directory that refuses writes is still opened, for its blocks to be read."""
         try:
             _clean(files, self.path)
-            if self.takes_packs:  # Until then, older releases refuse the metadata's format.
-                self._raise_format(files)
         except OSError as error:
             self.disk.note_failed_write(error)
             self.disk.note_error(error, is_write=True)

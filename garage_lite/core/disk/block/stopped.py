@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from enum import Enum
 
+from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.block.markers import (
     KnownDirectory,
     PathState,
@@ -21,6 +22,9 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.ports import Files
+
+CopyReader = Callable[[], tuple[StoredBlock, bytes]]
+"""Returns a verified copy of a block, as stored and uncompressed. Raises OSError, BlockCorrupt."""
 
 
 class Presence(Enum):

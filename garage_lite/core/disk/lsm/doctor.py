@@ -45,7 +45,6 @@ from garage_lite.core.lsm.cache import ByteCache
 from garage_lite.core.lsm.compaction import with_drop
 from garage_lite.core.lsm.doctor import LostRange, SSTableCheck, torn_at
 from garage_lite.core.lsm.manifest import (
-    FORMAT,
     LsmManifest,
     SSTableEntry,
 )
@@ -337,7 +336,7 @@ def _rebuild_manifest(files: Files, directory: str, names: list[str], new_id: by
         known = (0, b"", b"\xff") if footer is None else (footer.rows, footer.first, footer.last)
         entries.append(SSTableEntry(number, number, tier, known[0], size, *known[1:]))
     entries.sort(key=lambda entry: (entry.tier, -entry.number))
-    return LsmManifest(new_id, sstables=tuple(entries), format=FORMAT)
+    return LsmManifest(new_id, sstables=tuple(entries))
 
 
 def _replay(found: ExaminedStore, names: list[str], findings: Findings) -> None:

@@ -3,8 +3,8 @@
 These functions block. They run in an executor before the store is constructed.
 
 The manifest is stored twice. Both files are durable before anything that an earlier manifest needs
-is removed, so after a crash between the two writes either one is right. An older release writes
-only the first file. The second is therefore used only if everything that it refers to still exists.
+is removed, so after a crash between the two writes either one is right. In a stored directory
+the second may be far older than the first, so it is used only if all of its files still exist.
 """
 
 from __future__ import annotations

@@ -630,7 +630,7 @@ class MetadataStore:
         return self._live_files.manifest.format
 
     async def raise_format(self) -> None:
-        """Durably record the newest data format. Older versions refuse the store from then on.
+        """Durably record the newest data format.
 
         Raises Unavailable or StorageFailed, after which the call may be repeated.
         """

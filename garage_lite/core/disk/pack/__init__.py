@@ -1,6 +1,6 @@
 """Blocks in pack files. It knows nothing of references, peers or clients.
 
-store        `PackedBlocks`: the block store of a node, with packs and older single files
+store        `PackedBlocks`: the block store of a node
 writes       appending blocks whose index rows the caller commits with its own rows
 batches      storing the blocks of a restore or a repair in batches
 appender     the open packs, and the queue in which waiting writers share one sync

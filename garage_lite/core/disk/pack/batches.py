@@ -24,7 +24,7 @@ BATCH_US: Final = 10_000_000
 _Group = tuple[Affinity | None, list[tuple[BlockHash, StoredBlock]]]
 MoreRows = Callable[[BlockHash, bool], Sequence[tuple[bytes, bytes]]]
 """Returns the rows to commit with a block, given whether it was appended. It was not if a good
-copy existed, or if the node does not write packs yet."""
+copy existed."""
 
 
 class BatchedWrite:

@@ -256,7 +256,8 @@ class PackCompaction:
 
     async def restore_workspaces(self) -> None:
         for directory in self.available_directories:
-            if (workspace := self._workspaces[directory]).lacks_reserve:
+            workspace = self._workspaces[directory]
+            if workspace.lacks_reserve and directory.has_current_format:
                 await self._packs.run(workspace.restore, directory)
 
     def note_move(self, pack: bytes) -> None:

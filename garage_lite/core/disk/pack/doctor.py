@@ -86,6 +86,10 @@ class PackCheck:
 
     # --- checking
 
+    @property
+    def unusable(self) -> int:
+        return len(self.bad)
+
     def walk(self, verify: bool, progress: Callable[[int], None]) -> None:
         """Check every record, and with `verify` also its content."""
         for directory, error in self._packs.unlisted.items():

@@ -55,7 +55,7 @@ class PackIndex:
     """The index of this node's packs. Every method may raise StorageFailed."""
 
     def __init__(self, replica: Replica, clock: Clock) -> None:
-        self.clock = clock
+        self.clock, self.metadata = clock, replica.store
         self.is_damaged = False
         """Set when a location could not be read, which calls for a rescan of all packs."""
         self._replica = replica

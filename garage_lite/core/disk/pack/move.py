@@ -248,6 +248,7 @@ class PackMover:
 
         def open_copy() -> None:
             copy.target.check_mounted()
+            copy.target.check_format()
             opened.append(self._files.open(copy.path, mode))
 
         def finish() -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
+from functools import partial
 from struct import Struct
 from typing import Final
 
@@ -24,6 +25,7 @@ from garage_lite.core.block.pack_format import (
 )
 from garage_lite.core.block.pack_index import PackState, decode_location, location_row, state_row
 from garage_lite.core.disk.block.directories import read_marker
+from garage_lite.core.disk.block.stopped import CopyReader
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.pins import stored_pins
 from garage_lite.core.disk.pack.scan import ScanResult, Stretch, scan_pack
@@ -94,6 +96,10 @@ class StoppedPacks:
             raise FileNotFoundError(f"pack {at.pack.hex()} ends before the block")
         plain = content(BlockName(block, at.compressed), stored)
         return StoredBlock(at.compressed, [stored]), plain
+
+    def copies(self, block: BlockHash) -> Iterator[CopyReader]:
+        """Yield a reader for each record that `search` finds."""
+        return (partial(self.read, record) for record in self.search(block))
 
     def is_good(self, record: PackRecord) -> bool:
         try:

@@ -1,8 +1,11 @@
-"""The block store of a node: pack files, and the single files of older releases.
+"""The block store of a node.
 
-A block is looked for in the pack index first, and then among the single files. New blocks go to
-packs once `enable_packs` has been called. Every read is verified. A record that does not match its
-hash is quarantined by a flag in its location, and is kept until the block is replaced or deleted.
+New blocks go to packs. A block is looked for in the pack index first, and then among the copies
+that no index lists (`core/disk/block_files/`), which have the same operations. This module decides
+the order, so its callers need not know where a block is.
+
+Every read is verified. A record that does not match its hash is quarantined by a flag in its
+location, and is kept until the block is replaced or deleted.
 
 The module knows nothing of references, peers or clients. A caller that adds references or deletes a
 block must hold the block's lock (`core/disk/block/locks.py`) for the whole operation.
@@ -14,7 +17,6 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from concurrent.futures import Executor
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
@@ -33,14 +35,15 @@ from garage_lite.core.disk.block.context import (
     BlockOptions,
     FileCheckResult,
 )
+from garage_lite.core.disk.block.data_format import raise_format
 from garage_lite.core.disk.block.directories import BlockDirectory, open_directories
 from garage_lite.core.disk.block.disk_choice import Affinity
-from garage_lite.core.disk.block.files import SingleFiles
 from garage_lite.core.disk.block.guarded_files import GuardedFiles
 from garage_lite.core.disk.block.jobs import storage_error, timed
 from garage_lite.core.disk.block.space import NO_ROOM_FOR_METADATA
 from garage_lite.core.disk.block.survey import DirectorySurvey
 from garage_lite.core.disk.block.usage import FOLDERS
+from garage_lite.core.disk.block_files.store import BlockFiles
 from garage_lite.core.disk.monitor import Disks, SmallState
 from garage_lite.core.disk.pack.appender import PackAppender
 from garage_lite.core.disk.pack.blocking_io import PackIo
@@ -49,7 +52,7 @@ from garage_lite.core.disk.pack.index import PackIndex, set_location
 from garage_lite.core.disk.pack.lookup import CheckedRecords, PackLookup
 from garage_lite.core.disk.pack.pins import PackPins
 from garage_lite.core.disk.pack.rescan import PackRescan
-from garage_lite.core.disk.pack.writes import FileWriter, Packs, PackWrite
+from garage_lite.core.disk.pack.writes import Packs, PackWrite
 from garage_lite.core.errors import (
     BlockCorrupt,
     BlockMissing,
@@ -102,13 +105,14 @@ class PackedBlocks:
         self.disks, self.index = disks, index
         self.directories = [directory for _, directory in sorted(block_io.directories.items())]
         """The data directories, in the order in which they are walked."""
-        self.single_files = SingleFiles(context, self.has)
-        self.writes_packs = False
+        self.unindexed = BlockFiles(context, self.has)
+        """The copies that are not in packs."""
+        self._update_final = options.update_final
         self._io = block_io
         self._state = state
         self._pack_io = io = PackIo(block_io.files, self.directories, PackPins(state))
         self.lookup = PackLookup(context, io)
-        self._usages = {"block usage": self.single_files.usage, "pack usage": io.usage}
+        self._usages = {"block usage": self.unindexed.usage, "pack usage": io.usage}
         """The counts for the storage limit, by the names under which they are saved."""
         for name, usage in self._usages.items():
             usage.enabled = self.space.limit is not None
@@ -117,7 +121,7 @@ class PackedBlocks:
         self._appender = PackAppender(
             io, entropy, context.jobs_of, fsync=options.fsync, pack_bytes=options.pack_bytes
         )
-        self.packs = Packs(context, io, index, self._appender, self._has_record, self._file_writer)
+        self.packs = Packs(context, io, index, self._appender, self._has_record)
         self.rescan = PackRescan(io, index, context)
         self.compaction = PackCompaction(self.packs, self.lookup, self.rescan, self._quarantine)
         self._has_scanned_all = False
@@ -146,7 +150,8 @@ class PackedBlocks:
         files = GuardedFiles(disks, opened)
         block_io = BlockIo(files, opened, placement, fsync=options.fsync, level=options.level)
         store = cls(disks, block_io, state, index, entropy, options, pool)
-        await store.look_for_single_files()
+        await store.raise_format()
+        await store.look_for_unindexed()
         await store.rescan.compare()
         await store.rescan_if_damaged()
         scanned = 0
@@ -159,29 +164,18 @@ class PackedBlocks:
             log.warning("The pack files are indexed later: %s", error.message)
         return store
 
-    async def enable_packs(self) -> None:
-        """Write new blocks to packs from now on. Older releases then refuse the data directories.
+    async def raise_format(self) -> None:
+        """Raise the data format where that is due and possible. A failure is not an error."""
+        is_on_trial = self._update_final is not None and not self._update_final.is_set()
+        await raise_format(self.context, self.index.metadata, is_on_trial=is_on_trial)
 
-        Raises DiskFull or StorageFailed, after which single files are still written.
-        """
-        for directory in self.directories:
-            directory.takes_packs = not directory.read_only  # in case it is opened later
-            if directory.takes_packs and self.context.is_available(directory):
-                what = f"{directory.path} was not upgraded"
-                await self.context.write(directory.allow_packs, what, directory)
-        self.writes_packs = True
-        await self.look_for_single_files()
-
-    async def look_for_single_files(self) -> None:
-        writes_packs = self.writes_packs
-        for directory in self.directories if writes_packs and self.has_single_files else ():
-            with suppress(DiskUnavailable):  # A write that is given up was not acknowledged.
-                await self.packs.wait_for_appends(directory)  # One may be the first single file.
-        await self.single_files.look(self._state, writes_packs)
+    async def look_for_unindexed(self) -> None:
+        await self.unindexed.look(self._state)
 
     @property
-    def has_single_files(self) -> bool:
-        return self.single_files.may_exist
+    def is_fully_indexed(self) -> bool:
+        """Whether every copy is in a pack, so that the index shows which blocks have been here."""
+        return not self.unindexed.may_exist
 
     @property
     def needs_rescan(self) -> bool:
@@ -198,7 +192,7 @@ class PackedBlocks:
             await self.compaction.retire([p for p in packs.values() if p.directory in returned])
             self.compaction.forget_directories(returned)
             self._has_scanned_all = False
-            await self.look_for_single_files()
+            await self.look_for_unindexed()
             await self.rescan.compare(packs)
 
     async def rescan_if_damaged(self) -> None:
@@ -222,12 +216,6 @@ class PackedBlocks:
     def begin_write(self) -> PackWrite:
         """Return a write of blocks that the caller completes with rows of its own."""
         return PackWrite(self.packs)
-
-    def _file_writer(self) -> FileWriter | None:
-        if self.writes_packs:
-            return None
-        self.single_files.may_exist = True
-        return self.single_files.write
 
     async def put_stored(
         self,
@@ -266,9 +254,12 @@ class PackedBlocks:
         """Durably delete every copy of this block, except files in read-only directories.
 
         A missing block is not an error. Raises StorageFailed, including when a disk that may have
-        its single file is out of order. A record on such a disk is left to compaction.
+        an unindexed copy is out of order. A record on such a disk is left to compaction.
         """
-        await self.single_files.delete(block, is_packed=self.index.location(block) is not None)
+        self.context.small_cache.drop(block)
+        was_present = self.has(block)
+        await self.unindexed.delete(block, is_packed=self.index.location(block) is not None)
+        self.counts.deleted += was_present
         removed: list[Location] = []
 
         def changes() -> list[Change]:
@@ -324,7 +315,7 @@ class PackedBlocks:
         """Return the directory that has a block, or else the one that is most likely to."""
         at = self.index.location(block)
         if at is None or at.quarantined:
-            return next(iter(self.single_files.search_order(block)), self.directories[0])
+            return next(iter(self.unindexed.search_order(block)), self.directories[0])
         return self._pack_io.directory_of(at.pack)
 
     def slow_turn(self, block: BlockHash, budget: object) -> asyncio.Lock:
@@ -347,7 +338,7 @@ class PackedBlocks:
         not_absent = checked.present.union(checked.skipped)
         not_in_packs = [block for block in dict.fromkeys(blocks) if block not in not_absent]
         try:
-            no_file = set(await self.single_files.absent(not_in_packs, wait_if_slow=not may_skip))
+            no_file = set(await self.unindexed.absent(not_in_packs, wait_if_slow=not may_skip))
             unreadable = self.context.unreadable
             no_copy = [block for block in not_in_packs if block in no_file or block in unreadable]
             absent = [block for block in no_copy if self._is_still_absent(block, checked)]
@@ -366,9 +357,8 @@ class PackedBlocks:
 
     def _is_still_absent(self, block: BlockHash, checked: CheckedRecords) -> bool:
         """Return False if a block has moved, or was stored again, while the disks were asked."""
-        # Without single files, a disk's answer holds while the index points to the same place.
-        at = None if self.has_single_files else self.index.location(block)
-        if at is not None:
+        # A disk's answer holds while the index points to the same place.
+        if (at := self.index.location(block)) is not None:
             missing_in = checked.missing.get(PackRecord(block, at))
             if missing_in is self._pack_io.directory_of(at.pack):
                 return True
@@ -415,7 +405,7 @@ class PackedBlocks:
         at = self.index.location(block)
         if at is not None and not at.quarantined and self.lookup.is_present(at):
             return at.length
-        return self.single_files.stored_size(block)
+        return self.unindexed.stored_size(block)
 
     # --- reading
 
@@ -507,7 +497,7 @@ class PackedBlocks:
             at = self.index.location(block)
         if at is None or at.quarantined:
             directory = self.directory_of(block)
-            return directory, partial(self.single_files.fetch, block, directory, read)
+            return directory, partial(self.unindexed.fetch, block, directory, read)
         copy = self._pack_io.copy_of(PackRecord(block, at))
         return copy.directory, partial(self._read_record, copy, read)
 
@@ -546,7 +536,7 @@ class PackedBlocks:
     async def _from_good_copy(
         self, block: BlockHash, read: Callable[[BlockCopy], T], wait_if_slow: bool = True
     ) -> T:
-        """Try the pack and then the single files, and again if the block has moved meanwhile."""
+        """Try the pack and then any other copy, and again if the block has moved meanwhile."""
         failure: NodeError | None = None
         for _ in range(READ_ATTEMPTS):
             at = self.index.location(block)
@@ -562,7 +552,7 @@ class PackedBlocks:
                 except StorageFailed as error:
                     if self.index.location(block) != at:
                         continue
-                    if isinstance(error, DiskUnavailable) and not self.has_single_files:
+                    if isinstance(error, DiskUnavailable) and self.is_fully_indexed:
                         raise
                     await self.context.note_unreadable(block, error)
                     failure = None if isinstance(error, BlockMissing) else error
@@ -570,7 +560,7 @@ class PackedBlocks:
                     self.context.unreadable.discard(block)
                     return found
             try:
-                return await self.single_files.read(block, read, wait_if_slow=wait_if_slow)
+                return await self.unindexed.read(block, read, wait_if_slow=wait_if_slow)
             except BlockMissing as missing:
                 if self.index.location(block) == at:
                     self._check_indexed()
@@ -630,7 +620,7 @@ class PackedBlocks:
             used, leaves = io.used_directories, partial(io.leaves_in, folder)
             async for _ in io.usage.recount(folder, used, look, leaves, io.leaf_bytes):
                 yield
-        async for _ in self.single_files.recount():
+        async for _ in self.unindexed.recount():
             yield
 
     async def save_count(self) -> None:
@@ -653,19 +643,19 @@ class PackedBlocks:
     ) -> tuple[int, list[BlockCopy]] | None:
         """Return the number and copies of the first leaf at or after `leaf`, or None at the end.
 
-        Packed blocks count as part of the leaf in which their single files would be. Raises
-        UnreadableFolder, StorageFailed.
+        A leaf has the blocks whose hashes begin with the same two bytes. Raises UnreadableFolder,
+        StorageFailed.
         """
-        single = await self.single_files.next_leaf(directory, leaf)
+        unindexed = await self.unindexed.next_leaf(directory, leaf)
         packed = self.index.next_leaf(leaf)
-        if packed is None or (single is not None and single[0] < packed[0]):
-            if single is None:
+        if packed is None or (unindexed is not None and unindexed[0] < packed[0]):
+            if unindexed is None:
                 self._check_indexed()
-            return single
+            return unindexed
         number, records = packed
         copies = [self._pack_io.copy_of(record) for record in records]
-        files = single[1] if single is not None and single[0] == number else []
-        return number, files + [copy for copy in copies if copy.directory is directory]
+        others = unindexed[1] if unindexed is not None and unindexed[0] == number else []
+        return number, others + [copy for copy in copies if copy.directory is directory]
 
     def pack_sizes(self) -> dict[bytes, int]:
         """Return the indexed length of each pack, in the order of their ids."""
@@ -697,7 +687,7 @@ class PackedBlocks:
         quarantined one is therefore restored only if the location in `copy` has that flag.
         """
         if (at := copy.location) is None:
-            return await self.single_files.check(copy)
+            return await self.unindexed.check(copy)
         block = copy.name.block
         if block in self.context.unreadable and (at := self.index.location(block)) is None:
             return FileCheckResult.GONE
@@ -737,7 +727,7 @@ class PackedBlocks:
     async def _repair_header(self, record: PackRecord, stored: StoredBlock) -> None:
         """Write a good block again, because a rescan would not find it."""
         directory = self._pack_io.directory_of(record.location.pack)
-        if not (self.writes_packs and directory.writable):
+        if not (directory.writable and directory.has_current_format):
             return
         if self.index.location(record.block) == record.location:
             log.warning("The header of block %s is damaged; it is rewritten.", record.block.hex())

@@ -9,9 +9,6 @@ are garbage, which compaction reclaims.
 
 From before `add` until the rows are durable, the caller must hold each block's lock or a lease on
 it. A block that is already in a pack is not written again, and must not be deleted meanwhile.
-
-Until packs are enabled, each block gets a single file instead. That is durable and part of the
-store at once, and has no rows.
 """
 
 from __future__ import annotations
@@ -23,7 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Self, TypeVar
 
-from garage_lite.core.block.format import BlockName, PlainBlocks, StoredBlock, StoredBlocks
+from garage_lite.core.block.format import PlainBlocks, StoredBlock, StoredBlocks
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
 from garage_lite.core.block.placement import slice_of
 from garage_lite.core.block.space import PAGE_BYTES
@@ -49,7 +46,6 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.table.schema import Update
 
 T = TypeVar("T")
-FileWriter = Callable[[BlockDirectory, StoredBlocks], None]
 
 SMALL_WRITE_BYTES: Final = 256 * KIB
 """Up to this size, blocks are compressed or expanded in the shared job that appends them, which
@@ -66,8 +62,6 @@ class Packs:
     index: PackIndex
     appender: PackAppender
     has_record: Callable[[BlockHash], bool]
-    file_writer: Callable[[], FileWriter | None]
-    """Returns the blocking function to use instead of an append, until packs are enabled."""
 
     async def run(self, job: Callable[[], T], directory: BlockDirectory) -> T:
         """Run a job on a writer thread of a directory's disk."""
@@ -230,17 +224,13 @@ class PackWrite:
         added = await self._append_to(directory, partial(list, blocks), sync=True, is_copy=True)
         await self.sync()
         if any(each.is_leaving for each in packs.io.used_directories):
-            copies = [packs.io.copy_of(each.record) for each in added] or [
-                BlockCopy(directory, BlockName(block, one.compressed)) for block, one in blocks
-            ]
+            copies = [packs.io.copy_of(each.record) for each in added]
             await packs.run(partial(self._read_back, directory, copies), directory)
 
     def _read_back(self, directory: BlockDirectory, copies: Sequence[BlockCopy]) -> None:
         for copy in copies:
             if not is_on_disk(self._packs, copy):
                 directory.check_mounted()
-                if copy.location is None:  # Unlike a record, a file is in use without a row.
-                    self._packs.io.files.remove(copy.path)
                 raise directory.not_read_back()
 
     async def drop_unreadable(self) -> dict[BlockHash, BlockDirectory]:
@@ -271,7 +261,7 @@ class PackWrite:
     ) -> list[Appended]:
         """Add all of the blocks to this write, or none. With `sync`, they are durable."""
         packs, attempt = self._packs, _Attempt(prepare)
-        job = partial(attempt.run, packs.appender, packs.file_writer(), directory, is_copy)
+        job = partial(attempt.run, packs.appender, directory, is_copy)
         done = packs.appender.submit(directory, job, sync=sync, durable=is_copy)
         try:
             await packs.context.jobs_of(directory).wait(done, _FAILED)
@@ -343,23 +333,15 @@ class _Attempt:
         self.appended: list[Appended] = []
         self._prepare = prepare
 
-    def run(
-        self,
-        appender: PackAppender,
-        write_files: FileWriter | None,
-        directory: BlockDirectory,
-        is_copy: bool,
-    ) -> None:
+    def run(self, appender: PackAppender, directory: BlockDirectory, is_copy: bool) -> None:
         blocks = self._prepare()
         if directory.is_leaving:  # since it was chosen
             directory.check_writable()
         if is_copy:
             directory.check_mounted()
+            directory.check_format()
         else:
             directory.check_room(sum(stored.size + HEADER_BYTES for _, stored in blocks))
-        if write_files is not None:
-            write_files(directory, blocks)
-            return
         while rest := blocks[len(self.appended) :]:
             self.appended += appender.append(directory, rest)
 

@@ -6,7 +6,6 @@ layout.
     fetch_gate       keeps the node from downloading blocks that it can't store
     reclaim          deletes unreferenced blocks early if space is short
     packs            scans, seals and compacts pack files
-    convert          moves blocks that have a file each into packs
     usage            counts the stored bytes for the storage limit, and compacts at the limit
     scrub            periodically verifies every block
     presence         looks for missing blocks after a start, and counts them

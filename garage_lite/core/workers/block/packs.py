@@ -92,6 +92,7 @@ class PackWorker:
     async def _steps(self) -> AsyncIterator[None]:
         """Make one pass. The error of one pack is raised after the others were tried."""
         blocks, compaction = self._blocks, self._blocks.compaction
+        await blocks.raise_format()
         await blocks.use_returned_disks()
         await blocks.rescan_if_damaged()
         async for _ in blocks.rescan.steps():
@@ -127,8 +128,7 @@ class PackWorker:
 
     def _may_compact(self) -> bool:
         blocks, compaction = self._blocks, self._blocks.compaction
-        is_paused = compaction.is_held() or compaction.is_in_doubt() or blocks.needs_rescan
-        return blocks.writes_packs and not is_paused
+        return not (compaction.is_held() or compaction.is_in_doubt() or blocks.needs_rescan)
 
     async def _compactions(self) -> AsyncIterator[tuple[bytes, AsyncIterator[None]]]:
         """Yield the packs of a pass, each with the steps of its compaction."""
@@ -191,6 +191,11 @@ class PackWorker:
             f"compaction is paused for {each.path}, whose disk is missing or not responding"
             for each in blocks.directories
             if not (each.is_emptied or blocks.context.is_available(each))
+        ]
+        lines += [
+            each.format_error().message
+            for each in blocks.directories
+            if each.format_obstacle is not None and not (each.read_only or each.is_leaving)
         ]
         if blocks.rescan.waiting:
             lines.append(f"{format_count(len(blocks.rescan.waiting), 'pack file')} left to index")

@@ -6,8 +6,7 @@ for resync, and `missing_blocks` then derives the current numbers from the resyn
 
 After a restore, a loss or a change of the data directories, the index may not list every needed
 block. The check then walks all references and looks for each block, without reading it. The walk
-continues after a restart. Single files have no index, so a node that has any walks after each
-start.
+continues after a restart. A node that has unindexed copies walks after each start.
 
 After a loss, the index itself may be wrong. The walk is then thorough: it also reads the start of
 each record, because a block that was deleted with newer metadata has left a hole in its pack.
@@ -109,7 +108,7 @@ class PresenceCheck:
         self._suspects: AsyncIterator[Sequence[BlockHash]] | None = None
         """The comparison of the packs, while it is under way."""
         self._has_skipped_packs = False
-        self._has_single_files = store.files.has_single_files
+        self._is_fully_indexed = store.files.is_fully_indexed
         self._checkpoint_us = 0
         self._first_openings = self._count_openings()
 
@@ -125,8 +124,8 @@ class PresenceCheck:
         """Compare the packs, and walk only as far as that is due. Call it before the first step."""
         try:
             stored = self._state.get(WALK_STATE)
-            # An older release leaves no sign of single files that have all vanished.
-            has_index = not self._has_single_files and any(self._store.files.index.states())
+            # Data of format 1 has an empty index, and its block files may all have vanished.
+            has_index = self._is_fully_indexed and any(self._store.files.index.states())
         except NodeError as error:
             log.warning("All blocks are checked: %s", error.message)
             return
@@ -174,7 +173,7 @@ class PresenceCheck:
         """End the check, or return to what was left out once every disk is available."""
         if self._skipped_from is None and not self._has_skipped_packs:
             if self._walks:
-                await self._store_walk(BlockWalk() if self._has_single_files else None)
+                await self._store_walk(None if self._is_fully_indexed else BlockWalk())
             self.is_done = not self._must_restart
             return DONE if self.is_done else BUSY
         if not self._store.has_all_disks:

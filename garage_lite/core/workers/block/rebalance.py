@@ -156,7 +156,7 @@ class BlockRepairWorker:
                     block, now_us, 0, entry.unreferenced_since_us if entry else 0
                 )
                 # For a packed block, the index shows that it was here.
-                if self._store.files.has_single_files and self._store.has_vanished(block):
+                if not self._store.files.is_fully_indexed and self._store.has_vanished(block):
                     rows[block] += lost_rows(block)
             if len(rows) >= QUEUE_BLOCKS:
                 break

@@ -192,7 +192,7 @@ class ScrubWorker:
         progress = None
         if state.phase is not ScrubPhase.WAITING:
             files = self._store.files
-            ids = [directory.id for directory in files.directories if files.has_single_files]
+            ids = [directory.id for directory in files.unindexed.directories]
             progress = f"{100 * state.progress(ids, self._packs or files.pack_sizes()):.2f}%"
         return WorkerProgress(
             tranquility=self._variables[SCRUB_TRANQUILITY],
@@ -230,7 +230,7 @@ class ScrubWorker:
                 continue
             leaf = state.leaf if directory.id == state.directory else 0
             try:
-                found = await self._store.files.single_files.next_leaf(directory, leaf)
+                found = await self._store.files.unindexed.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("scrub: %s", error.message)
                 self._count_unreadable()

@@ -409,7 +409,6 @@ class Filling:
                 blocks = await open_blocks()
             async for _ in blocks.rescan.steps():  # the packs of an interrupted restore
                 self._progress()
-            await blocks.enable_packs()
             blocks.space.limit = None  # It applies again when the node starts.
             yield blocks
         finally:

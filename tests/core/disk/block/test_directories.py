@@ -11,7 +11,8 @@ from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import GIB
-from tests.core.blocks_on_disk import MemoryState, named, open_blocks, put_batch
+from tests.core.block_files import put_files
+from tests.core.blocks_on_disk import MemoryState, named, open_blocks
 
 
 async def test_directories_are_made_with_their_parents(tmp_path: Path) -> None:
@@ -36,7 +37,7 @@ async def test_a_replaced_directory_is_refused_until_it_is_taken_over(tmp_path: 
         await open_blocks(tmp_path, state)
     marker.write_bytes(b"")
     blocks = await open_blocks(tmp_path, state)
-    await put_batch(blocks, [(named(b"x"), [b"x"])], compress=False)
+    await put_files(blocks, [(named(b"x"), [b"x"])], compress=False)
     assert await (await open_blocks(tmp_path, state)).get(named(b"x")) == b"x"
 
 
@@ -56,7 +57,7 @@ async def test_swapped_mounts_are_recognised(tmp_path: Path) -> None:
     state = MemoryState()
     blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 1})
     block = named(b"x")
-    await put_batch(blocks, [(block, [b"x"])], compress=False)
+    await put_files(blocks, [(block, [b"x"])], compress=False)
     (before,) = await copies_of(blocks)
     (tmp_path / "d").rename(tmp_path / "x")
     (tmp_path / "e").rename(tmp_path / "d")

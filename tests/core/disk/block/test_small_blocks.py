@@ -10,19 +10,24 @@ from garage_lite.core.disk.block.context import SMALL_BLOCK_BYTES_MAX
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import BlockMissing
 from garage_lite.core.lsm.cache import ByteCache
+from tests.core.block_files import put_files
 from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.pack_world import packed_blocks
 
 
-@pytest.fixture(params=[True, False], ids=["packs", "single files"])
-async def store(request, tmp_path):
-    async with packed_blocks(LocalFiles(), tmp_path, packs=request.param) as store:
+@pytest.fixture
+async def store(tmp_path):
+    async with packed_blocks(LocalFiles(), tmp_path) as store:
         yield store
 
 
-async def put_with_cache(store, cache_bytes, contents):
-    store.context.small_cache = ByteCache(cache_bytes)
-    await put_batch(store, [(named(one), [one]) for one in contents], compress=False)
+@pytest.fixture(params=[put_batch, put_files], ids=["packs", "single files"])
+def put_with_cache(request):
+    async def put(store, cache_bytes, contents):
+        store.context.small_cache = ByteCache(cache_bytes)
+        await request.param(store, [(named(one), [one]) for one in contents], compress=False)
+
+    return put
 
 
 async def is_cached(store, content):
@@ -31,14 +36,14 @@ async def is_cached(store, content):
     return store.context.io.read_bytes == before
 
 
-async def test_it_holds_what_was_used_last(store):
+async def test_it_holds_what_was_used_last(store, put_with_cache):
     a, b, c = contents = [noise(seed, 1000) for seed in range(3)]
     await put_with_cache(store, 2800, contents)
     found = [await is_cached(store, one) for one in (a, b, a, c, a, b)]
     assert found == [False, False, True, False, True, False]
 
 
-async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store):
+async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store, put_with_cache):
     content = noise(1, 1000)
     await put_with_cache(store, 10_000, [content])
     await asyncio.gather(*(store.get(named(content)) for _ in range(3)))
@@ -49,7 +54,7 @@ async def test_concurrent_reads_cache_a_block_once_and_deletion_drops_it(store):
         await store.get(named(content))
 
 
-async def test_big_ones_are_left_to_the_system(store):
+async def test_big_ones_are_left_to_the_system(store, put_with_cache):
     small, big = noise(1, SMALL_BLOCK_BYTES_MAX), noise(2, SMALL_BLOCK_BYTES_MAX + 1)
     await put_with_cache(store, 10 * SMALL_BLOCK_BYTES_MAX, [small, big])
     found = [await is_cached(store, one) for one in (small, big, small, big)]

@@ -19,7 +19,8 @@ from garage_lite.core.block.pack_index import location_row
 from garage_lite.core.errors import DataDirError, NodeError, StartupError
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.table.schema import Removal
-from garage_lite.core.workers.block.convert import convert, finish_conversion
+from garage_lite.core.workers.block_files.convert import convert, finish_conversion
+from tests.core.block_files import put_files
 from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.pack_world import maintain, move_packs, packed_blocks
 from tests.sim.harness.blocks import PADDING_BYTES, index_errors, locations, packs
@@ -49,9 +50,9 @@ class World:
         self._takes_snapshots = snapshots
 
     @asynccontextmanager
-    async def running(self, names=ONE, *, packs=True):
+    async def running(self, names=ONE):
         self.files.mark(("directories", names))
-        options = {"clock": SimClock(), "entropy": SimEntropy(next(self._boots)), "packs": packs}
+        options = {"clock": SimClock(), "entropy": SimEntropy(next(self._boots))}
         async with packed_blocks(
             self.files, "", names=names, pack_bytes=PACK_BYTES, **options
         ) as self.store:
@@ -85,6 +86,13 @@ class World:
         with self._may_fail():
             await put_batch(self.store, [(named(content), [content])], compress=True)
             self.files.mark(("put", content))
+
+    async def put_files(self, *contents):
+        for one in contents:
+            self.files.mark(("putting", one))
+            with self._may_fail(OSError):
+                await put_files(self.store, [(named(one), [one])], compress=True)
+                self.files.mark(("put", one))
 
     async def put_batch(self, contents):
         """Store blocks in this order. That of concurrent puts is up to the event loop."""
@@ -219,8 +227,8 @@ async def rebalance(world):
 
 
 async def conversion(world):
-    async with world.running(packs=False):
-        await world.put(*CONTENTS[:3], CONTENTS[-1])
+    async with world.running():
+        await world.put_files(*CONTENTS[:3], CONTENTS[-1])
     async with world.running() as store:
         copies = await world.copies()
         await convert(store, store.directories[0], copies[:2])

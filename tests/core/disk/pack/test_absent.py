@@ -56,14 +56,14 @@ def test_a_block_that_is_stored_again_during_the_check_is_not_absent():
     async def scenario():
         node = await with_block()
         node.disk.remove(*packs(node))
-        single_files = node.store.files.single_files
-        ask = single_files.absent
+        unindexed = node.store.files.unindexed
+        ask = unindexed.absent
 
         async def store_and_ask(blocks, **options):
             await node.put(CONTENT, 2)
             return await ask(blocks, **options)
 
-        single_files.absent = store_and_ask
+        unindexed.absent = store_and_ask
         assert await node.store.files.absent([BLOCK]) == []
 
     run(scenario())

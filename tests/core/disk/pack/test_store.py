@@ -13,7 +13,8 @@ from garage_lite.core.block.pack_format import HEADER_BYTES, pack_path
 from garage_lite.core.disk.block.context import FileCheckResult
 from garage_lite.core.disk.fs.files import LocalFile, LocalFiles
 from garage_lite.core.errors import BlockCorrupt, BlockMissing
-from garage_lite.core.workers.block.convert import convert, finish_conversion
+from garage_lite.core.workers.block_files.convert import convert, finish_conversion
+from tests.core.block_files import lower_marker, put_files
 from tests.core.blocks_on_disk import named, noise, put_batch
 from tests.core.pack_world import compact_once, maintain, packed_blocks
 
@@ -230,8 +231,9 @@ async def test_an_older_snapshot_finds_the_blocks_that_were_moved_since(tmp_path
 async def test_single_files_are_read_and_converted(tmp_path):
     contents = [noise(seed) for seed in range(10)] + [b"text" * 5000]
     marker = tmp_path / "data/garage-lite-marker"
-    async with packed_blocks(FILES, tmp_path, packs=False) as store:
-        await put_blocks(store, *contents)
+    async with packed_blocks(FILES, tmp_path) as store:
+        await put_files(store, [(named(one), [one]) for one in contents], compress=True)
+    lower_marker(FILES, f"{tmp_path}/data")
     assert "format 1" in marker.read_text() and not packs(tmp_path)
     async with packed_blocks(FILES, tmp_path) as store:
         assert "format 2" in marker.read_text()
@@ -243,7 +245,7 @@ async def test_single_files_are_read_and_converted(tmp_path):
         assert await convert(store, store.directories[0], files) == len(contents)
         assert store.index.location(named(contents[0])) == packed, "a block is packed twice"
         await finish_conversion(store)
-        assert not store.has_single_files and not list(tmp_path.glob("data/??"))
+        assert store.is_fully_indexed and not list(tmp_path.glob("data/??"))
         await assert_stored(store, contents)
 
 

@@ -191,17 +191,14 @@ async def test_a_cancelled_put_is_left_out_of_the_record(w, paused):
     await assert_all_stored(w)
 
 
-@pytest.mark.parametrize("writes_packs", [True, False])
-async def test_a_bucket_that_is_deleted_meanwhile_gets_nothing(w, paused, writes_packs):
-    w.files.writes_packs = writes_packs
-    await w.files.look_for_single_files()
+async def test_a_bucket_that_is_deleted_meanwhile_gets_nothing(w, paused):
     puts = put_all(w)
     await paused[0].wait()
     await w.keep_bucket(replace(w.bucket, deleted=True))
     paused[1].set()
     assert [type(each) for each in await puts] == [NoSuchBucket] * 3
     for block in (blake3(content).digest() for content in CONTENTS):
-        assert not w.files.has(block) if writes_packs else w.blocks.store.entry(block)
+        assert not w.files.has(block)
     await w.nothing_left()
     await assert_nothing_held(w)
 

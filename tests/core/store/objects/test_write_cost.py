@@ -99,16 +99,6 @@ async def test_a_rejected_upload_writes_no_record(w, cost):
     await w.nothing_left()
 
 
-async def test_a_rejected_upload_queues_its_single_file_for_deletion(w):
-    w.files.writes_packs = False
-    await w.files.look_for_single_files()
-    content = pattern(BLOCK + 1)
-    with pytest.raises(BadDigest):
-        await w.put(b"key", Bytes(content, expected={"MD5": bytes(16)}))
-    block = blake3(content[:BLOCK]).digest()
-    assert w.files.has(block) and w.blocks.store.entry(block).unreferenced_since_us
-
-
 async def test_an_upload_waits_for_a_deletion_that_has_begun(w):
     await put_batch(w.files, [(HASH, [CONTENT])], compress=False)
     async with w.blocks.store.locks.hold(HASH):

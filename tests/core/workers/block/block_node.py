@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
-from garage_lite.core.block.format import BlockName, StoredBlock
+from garage_lite.core.block.format import BlockName, PlainBlocks, StoredBlock
 from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.block.pacing import TransferCost
 from garage_lite.core.block.refcount import Reference, references
@@ -36,6 +36,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.variables import LiveVariables
+from tests.core.block_files import put_files
 from tests.core.blocks_on_disk import named, open_packed, put_batch
 from tests.core.tables_on_disk import lone_tables
 from tests.sim.harness.files import SimFiles
@@ -56,8 +57,8 @@ async def always_used(block: BlockHash) -> BlockUse:
 class Node:
     """A simulated node. `peer` holds the blocks that it can fetch from other nodes."""
 
-    writes_packs = True
-    """The `block_format` fixture turns this off, as it is during the trial run of an update."""
+    puts_in_packs = True
+    """Whether `put` and `orphan` append to packs, or else write block files. See `block_format`."""
 
     def __init__(
         self,
@@ -109,10 +110,8 @@ class Node:
         wanted = [DataDirectory(p, c) for p, c in (directories or {"/data": 1}).items()]
         wanted += [DataDirectory(path, read_only=True) for path in read_only]
         options = BlockOptions(reserve_bytes=0)
-        packs = cls.writes_packs if packs is None else packs
-        blocks = await open_packed(
-            files, wanted, replica, node.state, node.clock, entropy, options, packs=packs
-        )
+        node.puts_in_packs = cls.puts_in_packs if packs is None else packs
+        blocks = await open_packed(files, wanted, replica, node.state, node.clock, entropy, options)
         node.store = BlockStore(
             node.replica,
             node.tables,
@@ -157,8 +156,12 @@ class Node:
         block = named(plain)
         async with self.store.locks.hold(block):
             await self.refer(block, data)
-            await put_batch(self.store.files, [(block, [plain])], compress=True)
+            await self._store_blocks([(block, [plain])], compress=True)
         return block
+
+    async def _store_blocks(self, blocks: PlainBlocks, *, compress: bool) -> None:
+        put = put_batch if self.puts_in_packs else put_files
+        await put(self.store.files, blocks, compress=compress)
 
     async def refer(self, block: BlockHash, data: int) -> None:
         row = BlockRef(BUCKET).encode()
@@ -176,7 +179,7 @@ class Node:
 
     async def orphan(self, plain: bytes) -> BlockHash:
         """Write a block that no row refers to."""
-        await put_batch(self.store.files, [(named(plain), [plain])], compress=False)
+        await self._store_blocks([(named(plain), [plain])], compress=False)
         return named(plain)
 
     def position(self, block: BlockHash) -> tuple[str, int]:

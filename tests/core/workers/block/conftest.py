@@ -1,4 +1,4 @@
-"""Selects the format in which the simulated node writes blocks."""
+"""Selects the format in which a test stores the blocks of the simulated node."""
 
 import pytest
 
@@ -7,5 +7,5 @@ from tests.core.workers.block.block_node import Node
 
 @pytest.fixture(params=["packs", "single files"])
 def block_format(request, monkeypatch):
-    monkeypatch.setattr(Node, "writes_packs", request.param == "packs")
+    monkeypatch.setattr(Node, "puts_in_packs", request.param == "packs")
     return request.param

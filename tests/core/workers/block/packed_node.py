@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from garage_lite.core.disk.pack import compaction, rescan
-from garage_lite.core.workers.block import convert
 from garage_lite.core.workers.block.packs import PackWorker
+from garage_lite.core.workers.block_files import convert
 from garage_lite.core.workers.runtime.runner import WorkerState
 from tests.core.blocks_on_disk import named, noise
 from tests.core.workers.block.block_node import Node

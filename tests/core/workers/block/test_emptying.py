@@ -67,11 +67,11 @@ def test_only_zeros_between_records_are_left_out():
     assert list(written) == [(100, 12_288), (16_384, 20_480), (36_864, 100 + len(data))]
 
 
-@pytest.mark.parametrize("stored_in_packs, writes_packs", [(1, 1), (0, 1), (0, 0)])
-def test_everything_moves_and_the_old_disk_is_not_changed(stored_in_packs, writes_packs):
+@pytest.mark.parametrize("stored_in_packs", [True, False])
+def test_everything_moves_and_the_old_disk_is_not_changed(stored_in_packs):
     async def scenario():
         sim = await filled(packs=stored_in_packs)
-        box = await Box.open(sim, packs=writes_packs)
+        box = await Box.open(sim)
         before = files_in(sim, "/old")
         await box.start()
         await delete(box.node, CONTENTS[:1])

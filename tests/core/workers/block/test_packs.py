@@ -11,8 +11,8 @@ import pytest
 from garage_lite.core.disk.pack import store
 from garage_lite.core.errors import BlockCorrupt, StorageFailed
 from garage_lite.core.ports import OpenMode
-from garage_lite.core.workers.block.convert import ConversionWorker
 from garage_lite.core.workers.block.packs import PackWorker
+from garage_lite.core.workers.block_files.convert import ConversionWorker
 from garage_lite.core.workers.runtime.runner import WorkerState
 from tests.core.blocks_on_disk import named
 from tests.core.workers.block.block_node import Node
@@ -189,7 +189,7 @@ def test_conversion_is_paced_and_continues_after_a_restart():
         assert len(single_files(node)) == len(CONTENTS) - 5
         node = await restarted(node)
         assert (await finish(conversion_of(node)))[-1].state is WorkerState.DONE
-        assert not single_files(node) and not node.store.files.has_single_files
+        assert not single_files(node) and node.store.files.is_fully_indexed
         await check(node, CONTENTS)
 
     run(scenario())
@@ -211,7 +211,7 @@ def test_conversion_ends_although_a_nas_has_added_folders(is_removable):
 
         node.disk.remove_directory = remove_directory
         assert (await finish(worker))[-1].state is WorkerState.DONE
-        assert not node.store.files.has_single_files and node.disk.exists("/data/@eaDir")
+        assert node.store.files.is_fully_indexed and node.disk.exists("/data/@eaDir")
         assert node.disk.exists(leaves[2].rpartition("/")[0]) is not is_removable
         await check(node, CONTENTS)
 
@@ -232,30 +232,9 @@ def test_conversion_removes_empty_leaves_and_the_files_of_blocks_that_were_store
     run(scenario())
 
 
-@pytest.mark.parametrize("turns", [0, 3])
-def test_a_file_that_is_written_as_the_trial_ends_is_found(turns):
+def test_conversion_waits_for_holds():
     async def scenario():
-        node = await Node.open(packs=False)
-
-        async def put_later():
-            for _ in range(turns):
-                await asyncio.sleep(0)
-            return await node.orphan(b"last")
-
-        _, block = await asyncio.gather(node.store.files.enable_packs(), put_later())
-        assert node.store.files.has(block)
-
-    for seed in range(4):
-        run(scenario(), seed)
-
-
-def test_conversion_waits_for_a_final_update_and_for_holds():
-    async def scenario():
-        node = await filled(packs=False)
-        worker = conversion_of(node)
-        assert (await worker.work()).state is WorkerState.IDLE
-        assert "waiting until the update is final" in worker.progress().freeform
-        await node.store.files.enable_packs()
+        node, worker = await unconverted()
         with node.store.leases.hold_all_blocks():
             assert (await worker.work()).state is WorkerState.IDLE
         assert not packs(node)

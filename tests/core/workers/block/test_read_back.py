@@ -16,7 +16,7 @@ from tests.core.blocks_on_disk import named
 from tests.core.workers.block.emptying_node import CONTENTS, Box, eventually, files_in, filled
 from tests.sim.harness.loop import run
 
-FORMS = pytest.mark.parametrize("stored_in_packs, writes_packs", [(1, 1), (0, 1), (0, 0)])
+FORMS = pytest.mark.parametrize("stored_in_packs", [True, False])
 LOST = CONTENTS[5][4000:4032]
 
 
@@ -69,9 +69,9 @@ async def check_failed(box):
 
 @FORMS
 @pytest.mark.parametrize("fault", ["error", "other bytes"])
-def test_a_new_disk_that_loses_a_copy_fails_the_job(stored_in_packs, writes_packs, fault):
+def test_a_new_disk_that_loses_a_copy_fails_the_job(stored_in_packs, fault):
     async def scenario():
-        box = await Box.open(await filled(packs=stored_in_packs), packs=writes_packs)
+        box = await Box.open(await filled(packs=stored_in_packs))
         lost = lose_copies(box, fault)
         await box.start()
         await check_failed(box)
@@ -82,9 +82,9 @@ def test_a_new_disk_that_loses_a_copy_fails_the_job(stored_in_packs, writes_pack
 
 
 @FORMS
-def test_what_fails_is_copied_again(stored_in_packs, writes_packs):
+def test_what_fails_is_copied_again(stored_in_packs):
     async def scenario():
-        box = await Box.open(await filled(packs=stored_in_packs), packs=writes_packs)
+        box = await Box.open(await filled(packs=stored_in_packs))
         lost = lose_copies(box, "other bytes", COPIES_MAX - 1)
         await box.start()
         assert (await box.finished()).can_unplug and len(lost) == COPIES_MAX - 1
@@ -107,9 +107,9 @@ def test_a_block_from_a_bad_area_is_read_back_too():
 
 
 @FORMS
-def test_a_copy_from_just_before_a_restart_is_not_trusted(stored_in_packs, writes_packs):
+def test_a_copy_from_just_before_a_restart_is_not_trusted(stored_in_packs):
     async def scenario():
-        box = await Box.open(await filled(packs=stored_in_packs), packs=writes_packs)
+        box = await Box.open(await filled(packs=stored_in_packs))
         uncache, crashed = box.sim.uncache, []
 
         def crash_before_reading(path, *part):
@@ -121,7 +121,7 @@ def test_a_copy_from_just_before_a_restart_is_not_trusted(stored_in_packs, write
         await box.start()
         await box.finished()
         await box.close()
-        box = await Box.open(sim := crashed[0], packs=writes_packs)
+        box = await Box.open(sim := crashed[0])
         for path, content in files_in(sim, "/new").items():
             if LOST in content:
                 sim.open(path, OpenMode.UPDATE).write_at(content.index(LOST), [b"lost"])

@@ -120,6 +120,7 @@ async def test_only_the_records_that_a_short_pack_lacks_are_visited(visited):
 async def test_a_disk_that_returns_to_a_running_node_is_compared_again(visited, caplog):
     host = await filled()
     async with checked(host) as running:
+        await asyncio.sleep(60)  # Compaction replaces the pack, half of which is padding.
         (directory,) = running.node.workers.store.files.directories
         directory.disk.note_presence(False)
         gone = cut(host, BLOCKS[19])
@@ -284,5 +285,5 @@ async def test_single_files_are_missed_even_if_all_of_them_vanish(was_checked):
         for folder in {path.rsplit("/", depth)[0] for path in paths}:
             node.disk.remove_directory(folder)
     node = await Node.open(node.disk, packs=True)
-    assert not node.store.files.has_single_files
+    assert node.store.files.is_fully_indexed
     assert (await check_as_stored(node)).missing == len(blocks)

@@ -102,9 +102,7 @@ class Rebalance:
                 yield Step()
         blocks.space.count_again()
         for each in used:
-            size = await blocks.context.read(
-                partial(blocks.single_files.estimated_bytes, each), each
-            )
+            size = await blocks.context.read(partial(blocks.unindexed.estimated_bytes, each), each)
             if size > sum(packs[each].values()) // 10:
                 self._fail(f"{each.path} has block files, which must first be moved into packs")
 

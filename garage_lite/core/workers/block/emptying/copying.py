@@ -1,40 +1,38 @@
-"""Copies what a data directory holds to the others: its packs, its single files, and last of all
-its bad areas. The directory is only read, and a copy is used only once it has been read back."""
+"""Copies what a data directory holds to the others: its packs, its unindexed copies, and last of
+all its bad areas. The directory is only read, and a copy is used only once it has been read back.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from garage_lite.core.block.format import BlockName, StoredBlock
-from garage_lite.core.block.pack_format import STORED_BYTES_MAX, PackRecord, pack_path
+from garage_lite.core.block.format import StoredBlocks
+from garage_lite.core.block.pack_format import PackRecord, pack_path
 from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.block.space import PAGE_BYTES, allocated_bytes
 from garage_lite.core.cluster.block.local import BlockStore
-from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.monitor import DISK_ERRNOS
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.index import set_location
-from garage_lite.core.disk.pack.move import READ_BYTES, RETRIES, PackCopy, PackMover
+from garage_lite.core.disk.pack.move import PackCopy, PackMover
 from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.disk.pack.writes import is_on_disk
-from garage_lite.core.errors import BlockCorrupt, DiskFull, NodeError, NotReadBack, Unavailable
-from garage_lite.core.health.disks import TAKES_WRITES, UNAVAILABLE, DiskState
-from garage_lite.core.ids import BlockHash
+from garage_lite.core.errors import DiskFull, NodeError, NotReadBack, Unavailable
+from garage_lite.core.health.disks import TAKES_WRITES, DiskState
 from garage_lite.core.table.schema import Change, Update
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.block.emptying.record import EmptyingRecord, Phase
+from garage_lite.core.workers.block_files.emptying import FileCopy
 
 log = logging.getLogger(__name__)
 
 SEAL_POLL_SECONDS: Final = 0.1
-STEP_FILES_MAX: Final = 64
 COPIES_MAX: Final = 3
 """How often something is copied before a disk that can't read it back counts as faulty."""
 
@@ -123,9 +121,7 @@ class DirectoryCopy:
         self._sizes: dict[bytes, int] = {}
         self._failures: Counter[bytes] = Counter()
         """How often the copy of a pack broke off. A bad area can make a USB disk drop off."""
-        self._file_passes_left = RETRIES if store.files.has_single_files else 0
-        self._file_bytes = 0
-        self._has_bad_files = False
+        self._unindexed = FileCopy(store, source, self._mover, self._request_search, self._keep)
 
     def close(self) -> None:
         self._mover.close()
@@ -138,20 +134,21 @@ class DirectoryCopy:
 
     async def run(self) -> None:
         """Return once nothing that is in use is left in the directory. Raises NodeError."""
-        while (packs := await self._packs_left()) or self._file_passes_left:
+        unindexed = self._unindexed
+        while (packs := await self._packs_left()) or not unindexed.is_done:
             self.phase = Phase.COPYING
             for pack in packs:
                 if pack not in self._mover.copies and not self._failures[pack]:
                     await _until_read_back(partial(self._move, pack, retry=False))
-            if self._file_passes_left == RETRIES:
-                await self._copy_files()
+            if unindexed.is_first_pass_due:
+                await unindexed.make_pass()
             for pack in sorted(packs, key=self._failures.__getitem__):
                 if not self._blocks.packs.io.is_stale(pack, self._source):
                     await _until_read_back(partial(self._move, pack, retry=True))
-            while self._file_passes_left:
-                self.phase = Phase.RETRYING if self._has_bad_files else Phase.COPYING
-                await self._copy_files()
-        self._blocks.single_files.abandoned.add(self._source)
+            while not unindexed.is_done:
+                self.phase = Phase.RETRYING
+                await unindexed.make_pass()
+        self._source.is_copied = True
 
     # --- packs
 
@@ -162,14 +159,11 @@ class DirectoryCopy:
         await seal_open_packs(blocks, source)
         self._sizes = await self._mover.on_source(source, partial(pack_sizes, blocks, source))
         await self._add_unlisted_packs()
-        if self._file_passes_left == RETRIES:
-            measure = partial(blocks.single_files.estimated_bytes, source)
-            self._file_bytes = await self._mover.on_source(source, measure)
+        unindexed_bytes, left = await self._unindexed.measure()
         packs = sorted(pack for pack in self._sizes if not io.is_stale(pack, source))
         for pack in self._mover.copies.keys() - self._sizes.keys():
             self._mover.discard(self._mover.copies[pack])
-        total = self._record.total_bytes = sum(self._sizes.values()) + self._file_bytes
-        left = self._file_bytes if self._file_passes_left == RETRIES else 0
+        total = self._record.total_bytes = sum(self._sizes.values()) + unindexed_bytes
         self._record.done_bytes = total - left - sum(self._sizes[pack] for pack in packs)
         return packs
 
@@ -235,93 +229,24 @@ class DirectoryCopy:
         self.target = max(usable, key=lambda d: (d.disk.state is DiskState.WORKING, room_of(d)))
         return self.target
 
-    # --- single files
+    # --- unindexed copies
 
-    async def _copy_files(self) -> None:
-        """Make one pass over the files. Those that fail in every pass are left to the search."""
-        failed, size = 0, 0
-        batch: list[tuple[BlockHash, StoredBlock]] = []
-        async for copy in self._files():
-            if not self._record.needs_search:
-                self._record.needs_healing = self._record.needs_search = True
-                await self._save()
-            if copy is None:
-                failed += 1
-                continue
-            if not await self._is_wanted(copy.name.block):
-                continue
-            stored = await self._mover.on_source(self._source, partial(self._read, copy))
-            if stored is None:
-                failed += 1
-                continue
-            batch.append((copy.name.block, stored))
-            if (size := size + stored.size) >= READ_BYTES or len(batch) >= STEP_FILES_MAX:
-                await _until_read_back(partial(self._store_files, batch, size))
-                batch, size = [], 0
-        if batch:
-            await _until_read_back(partial(self._store_files, batch, size))
-        self._has_bad_files = bool(failed)
-        self._file_passes_left = self._file_passes_left - 1 if failed else 0
+    async def _request_search(self) -> None:
+        """No index says which of them could not be copied, so the job has to look for that."""
+        if not self._record.needs_search:
+            self._record.needs_healing = self._record.needs_search = True
+            await self._save()
 
-    async def _files(self) -> AsyncIterator[BlockCopy | None]:
-        """Yield the files of the directory, and None for each folder that can't be listed."""
-        source, leaf = self._source, 0
-        while True:
-            try:
-                listing = partial(self._blocks.single_files.list_leaf, source, leaf)
-                found = await self._mover.on_source(source, listing)
-            except UnreadableFolder as error:
-                if not await self._mover.on_source(source, partial(self._mover.answers, source)):
-                    raise
-                leaf = error.leaf + 1
-                yield None
-                continue
-            if found is None:
-                await self._mover.on_source(source, source.check_mounted)
-                return
-            leaf = found[0] + 1
-            for copy in found[1]:
-                yield copy
+    async def _keep(self, batch: StoredBlocks) -> None:
+        """Store blocks in the packs of another directory."""
+        blocks, record, size = self._blocks, self._record, sum(each.size for _, each in batch)
 
-    async def _is_wanted(self, block: BlockHash) -> bool:
-        """Return whether a block may be needed, and has no good copy in another directory.
+        async def write_once() -> None:
+            target = await self._choose_target(size + len(batch) * PAGE_BYTES)
+            with blocks.begin_write() as write:
+                await write.copy(target, batch)
+                await blocks.index.write(write.rows())
 
-        Such a copy is read, because the node may have stopped before it had read it back.
-        """
-        state = await self._store.state_for_deletion(block)
-        if state.complete and not (state.live or state.leased or self._store.entry(block)):
-            return False
-        blocks, copies = self._blocks, []
-        if (at := blocks.index.location(block)) is not None and not at.quarantined:
-            copies.append(blocks.packs.io.copy_of(PackRecord(block, at)))
-        for each in () if blocks.writes_packs else blocks.directories:
-            copies += [BlockCopy(each, BlockName(block, form)) for form in (False, True)]
-        for copy in copies:
-            each, is_good = copy.directory, partial(is_on_disk, blocks.packs, copy)
-            is_usable = not (each.is_leaving or each.disk.is_slow or each.disk.state in UNAVAILABLE)
-            if is_usable and await blocks.context.read(is_good, each):
-                return False
-        return True
-
-    def _read(self, copy: BlockCopy) -> StoredBlock | None:
-        """Return None for a file that is unreadable, corrupt or no longer there. Blocks."""
-        try:
-            data = self._mover.read(self._source, copy.path, 0, STORED_BYTES_MAX)
-            stored = StoredBlock(copy.name.compressed, [data or b""])
-            self._blocks.context.io.verify(copy.name.block, stored)
-        except (BlockCorrupt, FileNotFoundError):
-            return None
-        return stored
-
-    async def _store_files(self, batch: Sequence[tuple[BlockHash, StoredBlock]], size: int) -> None:
-        blocks, record = self._blocks, self._record
-        target = await self._choose_target(size + len(batch) * PAGE_BYTES)
-        with blocks.begin_write() as write:
-            await write.copy(target, batch)
-            await blocks.index.write(write.rows())
-        discount = partial(blocks.single_files.discount, self._source)
-        await self._mover.on_source(
-            self._source, lambda: [discount(b, one.size) for b, one in batch]
-        )
+        await _until_read_back(write_once)
         record.done_bytes = min(record.done_bytes + size, record.total_bytes)
         self._on_progress()

@@ -82,8 +82,7 @@ class Emptying:
     async def run(self) -> None:
         while not await self._run_once():
             log.warning("Another disk was given up, so %s is looked at again.", self.source.path)
-            self._blocks.single_files.abandoned.discard(self.source)
-            self._is_copied = False
+            self.source.is_copied = self._is_copied = False
         if not self.record.is_gone:
             await self._wait_until_closed()
 

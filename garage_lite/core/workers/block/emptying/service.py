@@ -238,7 +238,7 @@ class EmptyingJobs:
         def measure() -> int:
             sizes = pack_sizes(blocks, source).items()
             packed = sum(size for pack, size in sizes if not blocks.packs.io.is_stale(pack, source))
-            return packed + blocks.single_files.estimated_bytes(source)
+            return packed + blocks.unindexed.estimated_bytes(source)
 
         try:
             needed = await blocks.context.read(measure, source)
@@ -338,7 +338,7 @@ class EmptyingJobs:
 
     def _stop_emptying(self, source: BlockDirectory) -> None:
         source.disk.note(DiskEvent.EMPTYING_STOPPED)
-        self._blocks.single_files.abandoned.discard(source)
+        source.is_copied = False
         self._blocks.packs.io.pins.is_cleanup_due = True
         self._blocks.space.count_again()
 
@@ -407,12 +407,11 @@ async def _reopen(blocks: PackedBlocks, directory: BlockDirectory) -> bool:
         if pack in indexed and (io.known_directory(pack) or not other.is_available):
             elsewhere[pack] = other.id
     await io.pins.pin_all(elsewhere)
-    blocks.single_files.abandoned.discard(directory)
-    blocks.single_files.may_exist = True  # until it has been looked at
-    directory.takes_packs = blocks.writes_packs and not directory.read_only
+    directory.is_copied = False
     directory.disk.note(DiskEvent.EMPTYING_STOPPED)
     await directory.disk.examine(STALL_SECONDS)
     await blocks.disks.save()
+    await blocks.look_for_unindexed()
     io.pins.is_cleanup_due = True
     blocks.space.count_again()
     return True

@@ -1,4 +1,4 @@
-"""Moves the blocks that have a file each, as 0.1.0 (data format 1) stored them, into packs.
+"""Moves the block files of each data directory into its packs.
 
 The job keeps no state: the files that are left are its queue, so it continues after a restart.
 Files in read-only directories, and quarantined or unreadable ones, stay where they are. The job
@@ -42,12 +42,12 @@ POLL_SECONDS: Final = 5.0
 async def convert(
     store: PackedBlocks, directory: BlockDirectory, copies: Sequence[BlockCopy]
 ) -> int:
-    """Move some single files of a directory into its open pack, and return how many.
+    """Move some block files of a directory into its open pack, and return how many.
 
     A file is removed after its record and location are durable. A corrupt file is quarantined,
     and an unreadable one stays. Raises DiskFull, StorageFailed.
     """
-    packs, single = store.packs, store.single_files
+    packs, changes = store.packs, store.unindexed.changes
     corrupt: list[BlockCopy] = []
     done: list[BlockCopy] = []
     new: dict[BlockHash, StoredBlock] = {}
@@ -68,7 +68,7 @@ async def convert(
             else:
                 done.append(copy)
 
-    async with single.locks.hold(*(copy.name.block for copy in copies)):
+    async with changes.locks.hold(*(copy.name.block for copy in copies)):
         await store.context.read(
             partial(read, [store.index.location(c.name.block) for c in copies]), directory
         )
@@ -76,20 +76,24 @@ async def convert(
             await write.copy(directory, list(new.items()))
             await store.index.write(write.rows())
         directory.check_writable()
-        await packs.run(partial(single.remove, directory, done), directory)
+        await packs.run(partial(changes.remove, directory, done), directory)
     for copy in corrupt:
-        await single.quarantine(copy)
+        await changes.quarantine(copy)
     return len(done)
 
 
 async def finish_conversion(store: PackedBlocks) -> None:
-    """Remove the folders that the single files have left empty. Raises StorageFailed."""
+    """Remove the folders that the block files have left empty. Raises StorageFailed."""
     for directory in store.directories:
         if directory.writable:
             await store.packs.run(
-                partial(store.single_files.remove_empty_folders, directory), directory
+                partial(store.unindexed.changes.remove_empty_folders, directory), directory
             )
-    await store.look_for_single_files()
+    await store.look_for_unindexed()
+
+
+def _can_change(directory: BlockDirectory) -> bool:
+    return directory.writable and directory.has_current_format
 
 
 class ConversionWorker:
@@ -110,7 +114,7 @@ class ConversionWorker:
 
     async def work(self) -> StepResult:
         # A copy of the data directory could miss a block that moves.
-        if not self._blocks.writes_packs or self._store.leases.holds_all_blocks:
+        if self._store.leases.holds_all_blocks:
             return IDLE
         clock = self._store.clock
         begun_us = clock.monotonic_us()
@@ -150,14 +154,14 @@ class ConversionWorker:
             if batch:
                 self._converted += await convert(self._blocks, directory, batch)
                 yield
-            if directory.writable:
+            if _can_change(directory):
                 self._left.remove(directory)
 
     async def _files_in(self, directory: BlockDirectory) -> AsyncIterator[BlockCopy]:
-        single, leaf = self._blocks.single_files, 0
-        while directory.writable:
+        files, leaf = self._blocks.unindexed, 0
+        while _can_change(directory):
             try:
-                found = await single.next_leaf(directory, leaf)
+                found = await files.next_leaf(directory, leaf)
             except UnreadableFolder as error:
                 log.warning("Not converted: %s", error.message)
                 leaf, self._failure = error.leaf + 1, error.message
@@ -168,7 +172,7 @@ class ConversionWorker:
             leaf = number + 1
             # Version 0.1.0 (data format 1) kept the empty directories.
             if not copies and directory.writable:
-                job = partial(single.remove_from_leaf, directory, number)
+                job = partial(files.changes.remove_from_leaf, directory, number)
                 await self._blocks.packs.run(job, directory)
             for copy in copies:
                 if not copy.name.corrupted:
@@ -179,9 +183,7 @@ class ConversionWorker:
 
     def progress(self) -> WorkerProgress:
         lines = [f"{format_count(self._converted, 'block file')} moved into packs"]
-        if not self._blocks.writes_packs:
-            lines.append("waiting until the update is final")
-        elif waiting := [each for each in self._left if not (each.writable or each.is_emptied)]:
+        if waiting := [each for each in self._left if not (_can_change(each) or each.is_emptied)]:
             lines.append(f"waiting until {waiting[0].path} can be changed")
         tranquility = self._variables[SCRUB_TRANQUILITY]
         return WorkerProgress(tranquility=tranquility, freeform=lines, failure=self._failure)

@@ -1,4 +1,4 @@
-"""Tests for the block store on a real file system."""
+"""Tests of a block store that has block files, on a real file system."""
 
 from __future__ import annotations
 
@@ -6,17 +6,15 @@ import asyncio
 from pathlib import Path
 
 import pytest
-import zstandard
 
-from garage_lite.core.block.format import StoredBlock
-from garage_lite.core.block.markers import MARKER_NAME, DataDirectory
-from garage_lite.core.block.placement import slice_of
+from garage_lite.core.block.markers import DataDirectory
 from garage_lite.core.disk.block.blocking_io import BlockCopy
-from garage_lite.core.disk.block.context import BlockOptions, FileCheckResult
+from garage_lite.core.disk.block.context import FileCheckResult
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.pack.store import PackedBlocks
-from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskFull, StorageFailed
+from garage_lite.core.errors import BlockCorrupt, BlockMissing, StorageFailed
 from garage_lite.core.ids import BlockHash
+from tests.core.block_files import put_files, write_block_file
 from tests.core.blocks_on_disk import (
     MemoryState,
     SeededEntropy,
@@ -26,8 +24,7 @@ from tests.core.blocks_on_disk import (
     named,
     noise,
     open_blocks,
-    open_on_trial,
-    put_batch,
+    open_without_index,
 )
 
 TEXT = b"a line that says little\n" * 4000
@@ -35,11 +32,9 @@ A = noise(1)
 B = noise(2)
 
 
-async def put_in_pieces(blocks: PackedBlocks, content: bytes, compress: bool = True) -> BlockHash:
-    block = named(content)
-    parts = [content[at : at + 1000] for at in range(0, len(content), 1000)]
-    await put_batch(blocks, [(block, parts)], compress=compress)
-    return block
+async def put_file(blocks: PackedBlocks, content: bytes) -> BlockHash:
+    await put_files(blocks, [(named(content), [content])], compress=True)
+    return named(content)
 
 
 async def copies(blocks: PackedBlocks) -> list[BlockCopy]:
@@ -55,57 +50,31 @@ async def copies(blocks: PackedBlocks) -> list[BlockCopy]:
 async def test_a_block_is_read_back(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
     for content in (A, TEXT, b"x"):
-        block = await put_in_pieces(blocks, content)
+        block = await put_file(blocks, content)
         assert blocks.has(block)
         assert await blocks.get(block) == content
     stored = files_of(tmp_path)
     assert stored[named(A).hex()] == A
     assert len(stored[named(TEXT).hex() + ".zst"]) < len(TEXT) / 10
-    counts = blocks.counts
-    assert counts.written == 3
-    assert counts.stored_bytes == sum(map(len, stored.values()))
 
 
 async def test_threads_of_its_own(tmp_path: Path) -> None:
     """The store works as in a node: real threads, concurrent blocks, and a close that waits."""
-    blocks = await open_on_trial(
+    blocks = await open_without_index(
         LocalFiles(), [DataDirectory(f"{tmp_path}/d")], MemoryState(), SeededEntropy()
     )
     contents = [noise(seed, 70_000) + TEXT for seed in range(24)]
-    names = await asyncio.gather(*(put_in_pieces(blocks, content) for content in contents))
+    names = await asyncio.gather(*(put_file(blocks, content) for content in contents))
     assert await asyncio.gather(*map(blocks.get, names)) == contents
     await asyncio.gather(*map(blocks.delete, names[:12]))
     assert [blocks.has(name) for name in names] == [False] * 12 + [True] * 12
     await blocks.close()
 
 
-async def test_compression_can_be_declined(tmp_path: Path) -> None:
-    blocks = await open_blocks(tmp_path, MemoryState())
-    await put_in_pieces(blocks, TEXT, compress=False)
-    assert list(files_of(tmp_path)) == [named(TEXT).hex()]
-    plain = await open_blocks(tmp_path / "plain", MemoryState(), level=None)
-    await put_in_pieces(plain, TEXT)
-    assert list(files_of(tmp_path / "plain")) == [named(TEXT).hex()]
-
-
-async def test_content_that_is_not_the_blocks_is_not_stored(tmp_path: Path) -> None:
-    blocks = await open_blocks(tmp_path, MemoryState())
-    with pytest.raises(BlockCorrupt):
-        await blocks.put_stored(named(A), StoredBlock(False, [B]), verify=True)
-    assert not blocks.has(named(A)) and not files_of(tmp_path)
-
-
-async def test_a_second_put_leaves_one_file(tmp_path: Path) -> None:
-    blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put_in_pieces(blocks, A)
-    await asyncio.gather(put_in_pieces(blocks, A), put_in_pieces(blocks, A))
-    assert files_of(tmp_path) == {block.hex(): A}
-
-
 async def test_what_left_memory_is_read_from_the_disk(tmp_path: Path) -> None:
     files = LocalFiles()
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put_in_pieces(blocks, A)
+    block = await put_file(blocks, A)
     files.uncache(str(find(tmp_path, block.hex())))
     assert await blocks.get(block) == A
     with pytest.raises(FileNotFoundError):
@@ -117,7 +86,7 @@ async def test_missing_and_deleted_blocks(tmp_path: Path) -> None:
     with pytest.raises(BlockMissing):
         await blocks.get(named(A))
     await blocks.delete(named(A))
-    block = await put_in_pieces(blocks, A)
+    block = await put_file(blocks, A)
     await blocks.delete(block)
     assert not blocks.has(block) and not files_of(tmp_path)
     with pytest.raises(BlockMissing):
@@ -134,7 +103,7 @@ async def test_a_rotten_block_is_set_aside_and_told(tmp_path: Path, content: byt
         told.append(block)
 
     blocks.context.on_corrupt = tell
-    block = await put_in_pieces(blocks, content)
+    block = await put_file(blocks, content)
     (name,) = files_of(tmp_path)
     rotten = damage(find(tmp_path, name))
     with pytest.raises(BlockCorrupt):
@@ -143,25 +112,15 @@ async def test_a_rotten_block_is_set_aside_and_told(tmp_path: Path, content: byt
     assert files_of(tmp_path) == {name + ".corrupted": rotten}
     with pytest.raises(BlockMissing):
         await blocks.get(block)
-    await put_in_pieces(blocks, content)
+    await put_file(blocks, content)
     assert await blocks.get(block) == content
-
-
-async def test_a_put_over_a_rotten_file_replaces_it(tmp_path: Path) -> None:
-    """A put is acknowledged only if the block is readable, not merely because its file exists."""
-    blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put_in_pieces(blocks, A)
-    find(tmp_path, block.hex()).write_bytes(A[:-1])
-    await put_in_pieces(blocks, A)
-    assert await blocks.get(block) == A
-    assert files_of(tmp_path) == {block.hex(): A}
 
 
 async def test_another_copy_is_read_where_one_is_rotten(tmp_path: Path) -> None:
     state = MemoryState()
     two = {"d": 1, "e": 1}
     blocks = await open_blocks(tmp_path, state, directories=two)
-    block = await put_in_pieces(blocks, A)
+    block = await put_file(blocks, A)
     path = find(tmp_path, block.hex())
     twin = Path(str(path).replace("/d/", "/x/").replace("/e/", "/d/").replace("/x/", "/e/"))
     damage(twin, A)
@@ -172,31 +131,12 @@ async def test_another_copy_is_read_where_one_is_rotten(tmp_path: Path) -> None:
     assert not files_of(tmp_path)
 
 
-async def test_a_full_disk_refuses_puts_and_nothing_else(tmp_path: Path) -> None:
-    state = MemoryState()
-    block = await put_in_pieces(await open_blocks(tmp_path, state), A)
-    full = await open_blocks(tmp_path, state, reserve_bytes=1 << 62)
-    with pytest.raises(DiskFull, match="disk full"):
-        await put_in_pieces(full, B)
-    assert await full.get(block) == A
-    await full.delete(block)
-
-
-async def test_a_block_goes_elsewhere_while_its_home_is_full(tmp_path: Path) -> None:
-    blocks = await open_blocks(tmp_path, MemoryState(), directories={"d": 1, "e": 1})
-    home = blocks.context.io.directories[blocks.context.io.placement.primary[slice_of(named(A))]]
-    home.reserve_bytes = 1 << 62
-    block = await put_in_pieces(blocks, A)
-    assert not find(tmp_path, block.hex()).is_relative_to(home.path)
-    assert await blocks.get(block) == A
-
-
 async def test_a_disk_that_goes_is_not_taken_for_missing_blocks(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
-    await put_in_pieces(blocks, A)
+    await put_file(blocks, A)
     (tmp_path / "d").rename(tmp_path / "gone")
     (tmp_path / "d").mkdir()
-    for attempt in (blocks.get(named(A)), put_in_pieces(blocks, B), blocks.delete(named(A))):
+    for attempt in (blocks.get(named(A)), blocks.delete(named(A))):
         with pytest.raises(StorageFailed, match="mounted") as failed:
             await attempt
         assert not isinstance(failed.value, BlockMissing)
@@ -206,36 +146,33 @@ async def test_a_disk_that_goes_is_not_taken_for_missing_blocks(tmp_path: Path) 
 async def test_new_capacities_leave_old_blocks_readable(tmp_path: Path) -> None:
     state = MemoryState()
     blocks = await open_blocks(tmp_path, state)
-    names = [await put_in_pieces(blocks, noise(seed, 100)) for seed in range(40)]
+    names = [await put_file(blocks, noise(seed, 100)) for seed in range(40)]
     blocks = await open_blocks(tmp_path, state, directories={"d": 1, "e": 3})
     for seed, block in enumerate(names):
         assert await blocks.get(block) == noise(seed, 100)
-        await put_in_pieces(blocks, noise(seed, 100))
         await blocks.delete(block)
     assert not files_of(tmp_path)
 
 
 async def test_a_read_only_directory_is_read_and_emptied_by_nobody(tmp_path: Path) -> None:
     state = MemoryState()
-    block = await put_in_pieces(await open_blocks(tmp_path, state), A)
+    block = await put_file(await open_blocks(tmp_path, state), A)
     wanted = [DataDirectory(f"{tmp_path}/d", None, True), DataDirectory(f"{tmp_path}/e")]
-    blocks = await open_on_trial(LocalFiles(), wanted, state, state.entropy)
+    blocks = await open_without_index(LocalFiles(), wanted, state, state.entropy)
     assert await blocks.get(block) == A
     await blocks.delete(block)
     assert blocks.has(block)
-    await put_in_pieces(blocks, B)
-    assert find(tmp_path, named(B).hex()).is_relative_to(tmp_path / "e")
     find(tmp_path, block.hex()).write_bytes(b"rot")
     with pytest.raises(BlockCorrupt):
         await blocks.get(block)
-    await put_in_pieces(blocks, A)
+    await put_file(blocks, A)
     assert await blocks.get(block) == A
     await blocks.close()
 
 
 async def test_a_walk_meets_every_file_once(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState(), directories={"d": 1, "e": 1})
-    names = {await put_in_pieces(blocks, noise(seed, 50)) for seed in range(60)}
+    names = {await put_file(blocks, noise(seed, 50)) for seed in range(60)}
     (tmp_path / "d" / "ab").mkdir(exist_ok=True)
     (tmp_path / "d" / "ab" / "notes.txt").write_text("not ours")
     (tmp_path / "d" / "lost+found").mkdir()
@@ -245,7 +182,7 @@ async def test_a_walk_meets_every_file_once(tmp_path: Path) -> None:
 
 async def test_a_check_says_what_it_found(tmp_path: Path) -> None:
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = await put_in_pieces(blocks, A)
+    block = await put_file(blocks, A)
     (copy,) = await copies(blocks)
     assert await blocks.check(copy) is FileCheckResult.GOOD
     path = find(tmp_path, block.hex())
@@ -265,69 +202,17 @@ async def test_a_check_says_what_it_found(tmp_path: Path) -> None:
     assert files_of(tmp_path) == {block.hex(): A}
 
 
-async def test_a_cancelled_put_keeps_its_lock_until_it_ended(tmp_path: Path) -> None:
-    blocks = await open_on_trial(
-        LocalFiles(),
-        [DataDirectory(f"{tmp_path}/d")],
-        MemoryState(),
-        SeededEntropy(),
-        BlockOptions(threads=1),
-    )
-    task = asyncio.create_task(put_in_pieces(blocks, A))
-    await asyncio.sleep(0)
-    task.cancel()
-    with pytest.raises(asyncio.CancelledError):
-        await task
-    await blocks.delete(named(A))
-    assert not blocks.has(named(A))
-    assert not list((tmp_path / "d" / "tmp").iterdir())
-    await blocks.close()
-
-
 async def test_leftovers_are_removed_at_the_start(tmp_path: Path) -> None:
     state = MemoryState()
     await open_blocks(tmp_path, state)
     (tmp_path / "d" / "tmp" / "half-0").write_bytes(b"half")
     await open_blocks(tmp_path, state)
     assert not list((tmp_path / "d" / "tmp").iterdir())
-    assert "format 1" in (tmp_path / "d" / MARKER_NAME).read_text()
 
 
-@pytest.mark.parametrize("plain", [noise(5, 5000), b"what compresses well\n" * 500])
-async def test_a_block_goes_from_node_to_node_as_it_is_stored(tmp_path: Path, plain: bytes) -> None:
-    first = await open_blocks(tmp_path / "first", MemoryState())
-    second = await open_blocks(tmp_path / "second", MemoryState())
-    block = named(plain)
-    prepared = await first.prepare([plain[:70], plain[70:]], compress=True)
-    await first.put_stored(block, prepared, verify=False)
-    assert first.stored_size(block) == prepared.size
-    assert second.stored_size(block) is None
-    sent = await first.get_stored(block)
-    assert b"".join(sent.buffers) == b"".join(prepared.buffers)
-    assert sent.compressed == (len(plain) > sent.size)
-    assert await second.expand(block, sent) == plain
-    await second.put_stored(block, sent, verify=True)
-    assert await second.get(block) == plain
-    assert second.counts.written == 1 and second.counts.read == 1
-
-
-@pytest.mark.parametrize(
-    "lie",
-    [
-        StoredBlock(False, [b"something else"]),
-        StoredBlock(True, [b"no frame"]),
-        StoredBlock(True, [zstandard.compress(b"something else")]),
-        StoredBlock(True, [zstandard.compress(b"the block"), b"and more"]),
-        StoredBlock(True, []),
-    ],
-)
-async def test_what_comes_from_elsewhere_and_is_another_block_is_not_stored(
-    tmp_path: Path, lie: StoredBlock
-) -> None:
+async def test_files_that_appear_while_the_store_is_open_are_read(tmp_path: Path) -> None:
+    """A pool of disks shows them only once the disk that holds them is back."""
     blocks = await open_blocks(tmp_path, MemoryState())
-    block = named(b"the block")
-    with pytest.raises(BlockCorrupt):
-        await blocks.put_stored(block, lie, verify=True)
-    with pytest.raises(BlockCorrupt):
-        await blocks.expand(block, lie)
-    assert not blocks.has(block) and not files_of(tmp_path)
+    write_block_file(LocalFiles(), f"{tmp_path}/d", named(A), A)
+    assert await blocks.get(named(A)) == A
+    assert blocks.has(named(A))

@@ -6,7 +6,8 @@ import pytest
 
 from garage_lite.core.block.format import BlockName
 from garage_lite.core.block.markers import MARKER_NAME, DataDirectory, decode_remembered
-from garage_lite.core.disk.block.doctor import BlockCheck
+from garage_lite.core.disk.block.doctor import DirectoryCheck
+from garage_lite.core.disk.block_files.doctor import FileCheck
 from garage_lite.core.findings import Findings
 from tests.core.block_world import CONTENTS, ONE, TWO, World, heard
 from tests.core.blocks_on_disk import named
@@ -14,13 +15,15 @@ from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import run
 
 
-def checked(files: SimFiles, values: dict[str, bytes]) -> tuple[BlockCheck, Findings]:
+def checked(files: SimFiles, values: dict[str, bytes]) -> tuple[FileCheck, Findings]:
     remembered = decode_remembered(values.get("data_directories"))
     directories = TWO if b"/two" in values.get("data_directories", b"") else ONE
     findings = Findings()
     wanted = [DataDirectory(path, capacity) for path, capacity in directories.items()]
-    check = BlockCheck(files, wanted, findings)
-    check.check_markers(remembered)
+    of_directories = DirectoryCheck(files, wanted, findings)
+    of_directories.check_markers(remembered)
+    of_directories.check_temporary()
+    check = FileCheck(files, wanted, findings)
     check.walk(True, lambda count: None)
     return check, findings
 
@@ -106,7 +109,7 @@ def test_a_read_only_directory_stays_as_it_is() -> None:
     (path,) = (path for path in files.paths() if named(CONTENTS[6]).hex() in path)
     files.rot(path, 0)
     (directory,) = ONE
-    check = BlockCheck(files, [DataDirectory(directory, read_only=True)], Findings())
+    check = FileCheck(files, [DataDirectory(directory, read_only=True)], Findings())
     check.walk(True, lambda count: None)
     assert list(check.corrupt) == [path]
     assert check.quarantine() == [] and path in files.paths()
