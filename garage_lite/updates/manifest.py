@@ -26,6 +26,7 @@ from nacl.signing import SigningKey, VerifyKey
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.coded import coded
 
 MAGIC: Final = b"garage-lite update 1\n"
 HEADER_BYTES_MAX: Final = 16 * KIB
@@ -224,12 +225,21 @@ def _check_versions(manifest: ReleaseManifest, installed: InstalledVersion) -> N
         raise UpdateRefused(f"Version {manifest.version} is installed already")
     if theirs < ours:
         raise UpdateRefused(
-            f"Version {manifest.version} is older than the installed {installed.version}"
+            coded(
+                "update.older",
+                "Version {version} is older than the installed {installed}",
+                version=manifest.version,
+                installed=installed.version,
+            )
         )
     if manifest.format < installed.format:
         raise UpdateRefused(
-            f"Version {manifest.version} can't read this node's data, which {installed.version}"
-            f" stores in format {installed.format}"
+            coded(
+                "update.older_format",
+                "Version {version} can't read this node's data, which has format {format}",
+                version=manifest.version,
+                format=installed.format,
+            )
         )
     if manifest.reads > installed.format or ours < version_key(manifest.since):
         raise UpdateRefused(

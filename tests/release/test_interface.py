@@ -3,11 +3,14 @@
 import pytest
 
 from garage_lite import __version__
+from garage_lite.core.wire.hello import PREVIOUS_VERSION
 from garage_lite.updates.manifest import version_key
 from tests.release import interface
-from tests.release.archives import PINNED, PREVIOUS_RELEASE, version_of
+from tests.release.archives import PINNED, PREVIOUS_RELEASE, RELEASES, version_of
 
 REMOVED: dict[str, set[str]] = {
+    # Only a failed trial goes back, and a new data format needs no confirmation.
+    "flags": {"auto-update install --no-way-back", "update --downgrade", "update --no-way-back"},
     # 0.6.0 serves it for the blind writes of 0.1.0, and never calls it.
     "rpc-endpoints": {"rows/first"},
 }
@@ -38,6 +41,12 @@ def node(tmp_path_factory):
 def test_the_version_is_above_that_of_the_previous_release():
     """The updater refuses any other version."""
     assert version_key(__version__) > version_key(version_of(PREVIOUS_RELEASE))
+
+
+def test_the_source_states_the_newest_pinned_release_as_the_previous_one():
+    """Releases are signed with it as the oldest version that they work beside."""
+    newest = max(map(version_of, RELEASES), key=version_key)
+    assert PREVIOUS_VERSION == version_of(PREVIOUS_RELEASE) == newest
 
 
 def removed(name, current):
