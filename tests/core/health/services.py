@@ -16,7 +16,8 @@ def context_with(services=(), queues=(), router_port=None):
     storage.quotas = SimpleNamespace(refused={})
     storage.mass_changes = SimpleNamespace(open=dict)
     context = SimpleNamespace(services=registered, storage=storage, router_port=router_port)
-    context.disks, context.membership = (), SimpleNamespace(awaiting_owner=list)
+    context.disks, context.mesh = (), None
+    context.membership = SimpleNamespace(awaiting_owner=list, retirement=SimpleNamespace(wait=None))
     context.facts = SimpleNamespace(placeholder_settings=())
     context.catalog, context.clock = returning(access_keys=[]), returning(now_ms=0)
     return context
