@@ -333,7 +333,8 @@ def _identity(
         return known if known is not None and not was_made else new_id(), True
     id = marker_id(path, here.marker or "")
     if id in remembered:
-        return id, False
+        # The marker of an interrupted creation may be only in the page cache.
+        return id, not (remembered[id].created or directory.read_only)
     if known is not None and was_made:
         raise DataDirError(
             f"the wrong disk is mounted at {path}: its marker says {id.hex()}, this node's data "

@@ -61,7 +61,8 @@ def test_a_directory_may_be_mounted_elsewhere() -> None:
 def test_a_start_that_was_cut_short_is_taken_up() -> None:
     half = {A: KnownDirectory("/a", False)}
     assert decide(NOTHING, half) == IdentifiedDirectory(A, DataDirectory("/a", 1), True)
-    assert decide(with_marker(A), half) == IdentifiedDirectory(A, DataDirectory("/a", 1), False)
+    assert decide(with_marker(A), half) == IdentifiedDirectory(A, DataDirectory("/a", 1), True)
+    assert not decide(with_marker(A), half, read_only=True).new
 
 
 def test_an_empty_marker_takes_a_directory_over() -> None:
