@@ -31,13 +31,11 @@ def write_block_file(files, directory, block, content, *, compress=False):
 
 async def put_files(store, blocks, *, compress):
     """Like `put_batch`, but give each block a file in its primary directory, behind the store."""
-    io = store.context.io
+    io, store.unindexed.may_exist = store.context.io, True
     for block, parts in blocks:
         directory = io.directories[io.placement.primary[slice_of(block)]]
         content = b"".join(parts)
         write_block_file(store.disks.files, directory.path, block, content, compress=compress)
-    if store.is_fully_indexed:
-        await store.look_for_unindexed()
 
 
 def marker_format(files, directory):

@@ -53,14 +53,14 @@ async def running(files, paths=(A,), *, final=None, read_only=()):
         yield node.storage.blocks.store.files
 
 
-async def in_format_1(paths=(A,)):
+async def in_format_1(paths=(A,), old=OLD):
     files = SimFiles()
     async with running(files, paths):
         pass
     lower_manifest(files, METALOG)
     for path in paths:
         lower_marker(files, path)
-        for content in OLD[path]:
+        for content in old.get(path, ()):
             write_block_file(files, path, named(content), content, compress=True)
     return files
 
@@ -82,7 +82,7 @@ def directory_at(store, path):
     return next(each for each in store.directories if each.path == path)
 
 
-async def put(store, content=NEW):
+async def put_block(store, content=NEW):
     await put_batch(store, [(named(content), [content])], compress=False)
 
 
@@ -94,7 +94,7 @@ async def assert_recovers(files, store):
     """Without a restart, the node raises the format, converts its files and takes writes."""
     await asyncio.sleep(RETRY_SECONDS)
     assert formats(files) == [2, 2] and not block_files(files, A)
-    await put(store)
+    await put_block(store)
     await assert_stored(store, [*OLD[A], NEW])
 
 
@@ -103,7 +103,7 @@ def test_format_1_is_raised_at_the_start_and_converted():
         files = await in_format_1((A, B))
         async with running(files, (A, B)) as store:
             assert formats(files.crash(None, 0.0), (A, B)) == [2, 2, 2]
-            await put(store)
+            await put_block(store)
             await asyncio.sleep(RETRY_SECONDS)
             assert not block_files(files, "/node") and store.is_fully_indexed
             await assert_stored(store, [*OLD[A], *OLD[B], NEW])
@@ -119,9 +119,10 @@ def test_a_trial_serves_reads_and_keeps_format_1_until_it_ends():
         async with running(files, final=final) as store:
             await asyncio.sleep(10 * RETRY_SECONDS)
             await assert_stored(store, OLD[A])
-            for refused in (put(store), store.check_room()):
-                with pytest.raises(Unavailable, match="the update is still on trial"):
-                    await refused
+            with pytest.raises(Unavailable, match="the update is still on trial"):
+                await put_block(store)
+            with pytest.raises(Unavailable, match="the update is still on trial"):
+                await store.check_room()
             await store.index.metadata.flush()
         assert formats(files) == [1, 1] and not has_packs(files, A)
         assert block_files(files, A) == before and files.exists(f"{A}/ab/cd")
@@ -140,7 +141,7 @@ def test_a_trial_does_not_affect_a_store_of_the_current_format(is_new):
             async with running(files):
                 write_block_file(files, A, named(b"left"), b"left")
         async with running(files, (A, B), final=asyncio.Event()) as store:
-            await put(store)
+            await put_block(store)
             await asyncio.sleep(RETRY_SECONDS)
             await assert_stored(store, [NEW] if is_new else [*OLD[A], b"left", NEW])
             assert formats(files, (A, B)) == [2, 2, 2] and not block_files(files, A)
@@ -152,7 +153,7 @@ def test_a_trial_adds_no_pack_to_a_directory_that_alone_has_format_1():
     async def main():
         files = SimFiles()
         async with running(files) as store:
-            await put(store)
+            await put_block(store)
         async with running(files, (A, B)):
             pass
         lower_marker(files, B)
@@ -160,7 +161,7 @@ def test_a_trial_adds_no_pack_to_a_directory_that_alone_has_format_1():
             source, target = directory_at(store, A), directory_at(store, B)
             target.keeps_partial_extents = True  # as on btrfs, where the packs have a reserve
             store.compaction.forget_directories([target])
-            await asyncio.gather(*(put(store, noise(seed)) for seed in range(10, 30)))
+            await asyncio.gather(*(put_block(store, noise(seed)) for seed in range(10, 30)))
             with pytest.raises(DiskUnavailable, match="on trial"), store.begin_write() as write:
                 await write.copy(target, [(named(NEW), StoredBlock(False, [NEW]))])
             pack = store.index.location(named(NEW)).pack
@@ -187,10 +188,12 @@ def test_a_disk_error_delays_only_the_writes(error, call, name, caplog):
         files = await in_format_1()
         files.fail_if(fault)
         async with running(files) as store:
-            await asyncio.sleep(6)  # for a second attempt
+            # The other faults must end before the next flush, whose failure stops the store.
+            if name == "marker" or error == errno.ENOSPC:
+                await asyncio.sleep(RETRY_SECONDS)
             await assert_stored(store, OLD[A])
             with pytest.raises(Unavailable, match=f"{name} can't be written|disk full"):
-                await put(store)
+                await put_block(store)
             assert formats(files) == [1 if name == "manifest" else 2, 1]
             assert not has_packs(files, A)
             files.fail_if(None)
@@ -207,12 +210,12 @@ def test_a_full_disk_is_read_and_is_raised_once_it_has_room():
         async with running(files) as store:
             await assert_stored(store, OLD[A])
             with pytest.raises(Unavailable, match="disk full"):
-                await put(store)
+                await put_block(store)
             await store.delete(named(OLD[A][0]))
             assert len(block_files(files, A)) == 1 and formats(files) == [2, 1]
             files.fail_if(None)
             await asyncio.sleep(RETRY_SECONDS)
-            await put(store)
+            await put_block(store)
             await assert_stored(store, [OLD[A][1], NEW])
             assert formats(files) == [2, 2]
 
@@ -227,7 +230,7 @@ def test_a_read_only_file_system_is_read_and_is_raised_once_it_is_writable():
             await asyncio.sleep(RETRY_SECONDS)
             await assert_stored(store, OLD[A])
             with pytest.raises(DiskUnavailable, match=f"no data can be written to {A}"):
-                await put(store)
+                await put_block(store)
             assert formats(files) == [2, 1]
             files.fail_if(None)
             await assert_recovers(files, store)
@@ -273,11 +276,7 @@ def test_files_that_are_added_after_a_failed_trial_are_not_taken_for_lost():
     """The program that the node falls back to may fill a directory that the trial saw empty."""
 
     async def main():
-        files = await in_format_1((A, B))
-        (path,) = block_files(files, B)
-        files.remove(path)
-        for folder in list(PurePath(path).parents)[:2]:
-            files.remove_directory(str(folder))
+        files = await in_format_1((A, B), old={})
         async with running(files, (A, B), final=asyncio.Event()):
             pass
         write_block_file(files, B, named(NEW), NEW)
@@ -306,7 +305,7 @@ def test_a_power_cut_between_the_steps_loses_nothing():
             write_block_file(files, path, named(contents[0]), contents[0])
         files.mark("in format 1")
         async with opened(files, 1) as store:
-            await put(store)
+            await put_block(store)
             files.mark("acknowledged")
         return files
 
@@ -320,7 +319,7 @@ def test_a_power_cut_between_the_steps_loses_nothing():
         async with opened(files, 2) as store:
             new = [NEW] if "acknowledged" in crash.marks else []
             await assert_stored(store, [OLD[A][0], OLD[B][0], *new])
-            await put(store, noise(4))
+            await put_block(store, noise(4))
         return found
 
     crashes = run(raised()).crashes(0, variants=1)
@@ -353,7 +352,7 @@ def test_a_node_without_block_files_does_not_look_for_them_or_load_their_upkeep(
         files, paths = SimFiles(), []
         async with running(files) as store:
             files.fail_if(lambda _, path: paths.append(path))
-            await put(store)
+            await put_block(store)
             assert store.has(named(NEW)) and not store.has(named(b"other"))
             await assert_stored(store, [NEW])
             await store.delete(named(NEW))

@@ -22,7 +22,7 @@ TEXT = b"a line that says little\n" * 4000
 A, B = noise(1), noise(2)
 
 
-async def put(store, content, *, compress=True):
+async def put_block(store, content, *, compress=True):
     parts = [content[at : at + 1000] for at in range(0, len(content), 1000)]
     await put_batch(store, [(named(content), parts)], compress=compress)
 
@@ -30,7 +30,7 @@ async def put(store, content, *, compress=True):
 @pytest.mark.parametrize(("compress", "level"), [(False, 1), (True, None)])
 async def test_compression_can_be_declined(tmp_path, compress, level):
     async with packed_blocks(FILES, tmp_path, level=level) as store:
-        await put(store, TEXT, compress=compress)
+        await put_block(store, TEXT, compress=compress)
         assert store.stored_size(named(TEXT)) == store.counts.stored_bytes == len(TEXT)
 
 
@@ -39,16 +39,16 @@ async def test_a_put_does_not_rely_on_a_block_file(tmp_path):
     async with packed_blocks(FILES, tmp_path):
         write_block_file(FILES, f"{tmp_path}/data", named(A), A[:-1])
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, A)
+        await put_block(store, A)
         assert await store.get(named(A)) == A
 
 
 async def test_a_full_disk_refuses_puts_and_nothing_else(tmp_path):
     async with packed_blocks(FILES, tmp_path) as store:
-        await put(store, A)
+        await put_block(store, A)
     async with packed_blocks(FILES, tmp_path, reserve_bytes=1 << 62) as store:
         with pytest.raises(DiskFull, match="disk full"):
-            await put(store, B)
+            await put_block(store, B)
         assert await store.get(named(A)) == A
         await store.delete(named(A))
         assert not store.has(named(A)) and store.counts.deleted == 1
@@ -59,7 +59,7 @@ async def test_a_block_goes_elsewhere_while_its_primary_directory_is_full(tmp_pa
         io = store.context.io
         primary = io.directories[io.placement.primary[slice_of(named(A))]]
         primary.reserve_bytes = 1 << 62
-        await put(store, A)
+        await put_block(store, A)
         assert not pack_files(primary.path)
         assert await store.get(named(A)) == A
 
@@ -69,14 +69,14 @@ async def test_nothing_is_written_into_an_empty_mount_point(tmp_path):
         (tmp_path / "data").rename(tmp_path / "gone")
         (tmp_path / "data").mkdir()
         with pytest.raises(StorageFailed, match="mounted") as failed:
-            await put(store, A)
+            await put_block(store, A)
         assert not isinstance(failed.value, BlockMissing)
         assert not list((tmp_path / "data").iterdir())
 
 
 async def test_a_cancelled_put_does_not_outlast_a_deletion(tmp_path):
     async with packed_blocks(FILES, tmp_path, threads=1) as store:
-        task = asyncio.create_task(put(store, A))
+        task = asyncio.create_task(put_block(store, A))
         await asyncio.sleep(0)
         task.cancel()
         with pytest.raises(asyncio.CancelledError):
