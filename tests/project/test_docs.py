@@ -189,6 +189,8 @@ def test_older_releases_are_named_only_in_the_changelog():
     release = rf"(?<![\d.])(?!{re.escape(__version__)})0\.\d\.0\b(?!\.\d)"
     naming = {n for n, text in EVERYTHING.items() if re.search(release, text.replace(commits, ""))}
     assert naming == {"CHANGELOG.md", "changelog.md"}
+    past = re.compile(r"(older|earlier) releases?\b|feature level", re.IGNORECASE)
+    assert {name for name, text in PAGES.items() if past.search(text)} <= {"changelog.md"}
 
 
 def test_the_changelog_has_every_release_and_is_in_the_manual():
