@@ -7,7 +7,7 @@
     block/put/many  see shared_service.py
     block/commit see replica_batches.py
     block/expect, block/fetch  see backlog.py
-    block/refer  [layout version, references, rows]
+    block/refer  [layout version, references, rows, may pass the storage limit?]
                                         -> [whether the file is present, ...], one per reference
     block/get    [block, background?, refuse if the disk is slow?, forwarded?]
                                         -> stored size, and a stream: one byte (1 for a zstd
@@ -29,7 +29,7 @@ finds the unreferenced blocks that a crash leaves. The block and the rows are du
 response is sent.
 
 A put with a ticket may instead be staged: the block is appended, and the sync and the record wait
-for a commit of many blocks. Older versions ignore the ticket.
+for a commit of many blocks.
 
 References are usually written concurrently with the page that lists their block, which saves a
 round trip. Each one is therefore recorded in REF_CHECK. See core/workers/block/orphan_refs.py for
@@ -422,9 +422,9 @@ class BlockService:
 
     async def _on_refer(self, request: RpcRequest) -> list[bool]:
         match request.payload:
-            case [int() as version, list() as sent, list() as companions, *more]:
+            case [int() as version, list() as sent, list() as companions, bool() as over_limit, *_]:
                 self._layout.refuse_stale(request.peer, version)
-                rows, over_limit = read_companion_rows(companions), more[:1] == [True]
+                rows = read_companion_rows(companions)
                 return await self.add_references(read_references(sent), rows, over_limit)
         raise InvalidArgument("a peer sent a malformed references message")
 
@@ -432,15 +432,21 @@ class BlockService:
 
     async def _on_get(self, request: RpcRequest) -> RpcReply:
         match request.payload:
-            case [bytes() as name, bool() as background, *more]:
-                block, may_refuse = read_block(name), more[:1] == [True]
+            case [
+                bytes() as name,
+                bool() as background,
+                bool() as may_refuse,
+                bool() as is_forwarded,
+                *_,
+            ]:
+                block = read_block(name)
             case _:
                 raise InvalidArgument("a peer sent a malformed block request")
         size = self._store.files.stored_size(block)
         if size is None:
             await self._store.queue_if_missing(block)
             raise BlockMissing(f"block {block.hex()} is not on this node")
-        is_throttled = background and more[1:2] != [True]
+        is_throttled = background and not is_forwarded
         return RpcReply(size, self._content(block, size, background, may_refuse, is_throttled))
 
     async def _content(
