@@ -15,18 +15,12 @@ log = logging.getLogger(__name__)
 
 
 def start_index_build(
-    runner: WorkerRunner,
-    update_final: asyncio.Event | None,
-    work: Callable[[], Coroutine[Any, Any, None]],
-) -> asyncio.Task[None] | None:
-    """Return the job's task, or None while an update is on trial.
-
-    A failed update may go back to a release before 0.2.0, whose runs leave no trace after a crash.
-    """
-    if update_final is not None and not update_final.is_set():
-        return None
+    runner: WorkerRunner, work: Callable[[], Coroutine[Any, Any, None]]
+) -> asyncio.Task[None]:
     name = coded("worker.file_index", "File index builder")
-    return runner.start_job(Job(name, work, _finish)).task
+    task = runner.start_job(Job(name, work, _finish)).task
+    assert task is not None
+    return task
 
 
 async def _finish(state: JobState, error: str | None) -> None:

@@ -50,7 +50,7 @@ _UNDECIDED_MAX: Final = 64
 Evaluate = Callable[[BucketId, list[Any]], Awaitable[tuple[int, Any]]]
 """Answers a query from this node's index, and says how many rows that took. It raises
 StorageFailed if the index is damaged."""
-StartJob = Callable[[Callable[[], Coroutine[Any, Any, None]]], "asyncio.Task[None] | None"]
+StartJob = Callable[[Callable[[], Coroutine[Any, Any, None]]], "asyncio.Task[None]"]
 
 
 class Answers(NamedTuple):
@@ -63,7 +63,7 @@ class IndexQueries:
     """The client and server of the endpoint, which the constructor registers."""
 
     def __init__(self, tables: TableCoordinator, evaluate: Evaluate, start: StartJob) -> None:
-        """`start` runs a build as a job. It returns None if none may run now."""
+        """`start` runs a build as a job."""
         self._tables, self._evaluate, self._start = tables, evaluate, start
         self._indexes = tables.replica.file_indexes
         self._builds: dict[BucketId, asyncio.Task[None]] = {}
@@ -160,12 +160,11 @@ class IndexQueries:
         is_busy = bucket in self._builds or len(self._builds) >= BUILDS_MAX
         if is_busy or self._tables.replica.is_nearly_full:
             return
-        if (task := self._start(partial(self._run_build, bucket))) is not None:
-            self._builds[bucket] = task
-            task.add_done_callback(lambda _: self._builds.pop(bucket))
-            counters = await read_off_loop(self._tables.durable().get, counter_row(bucket))
-            if counters is None or Counters.decode(counters).objects <= SMALL_OBJECTS:
-                await asyncio.wait([task], timeout=SMALL_SECONDS)
+        task = self._builds[bucket] = self._start(partial(self._run_build, bucket))
+        task.add_done_callback(lambda _: self._builds.pop(bucket))
+        counters = await read_off_loop(self._tables.durable().get, counter_row(bucket))
+        if counters is None or Counters.decode(counters).objects <= SMALL_OBJECTS:
+            await asyncio.wait([task], timeout=SMALL_SECONDS)
 
     async def _run_build(self, bucket: BucketId) -> None:
         """It ends early if room gets short. The next reader has it continue, as after a restart."""
