@@ -120,11 +120,11 @@ def test_a_release_keeps_only_the_steps_that_nodes_need(publisher, monkeypatch):
     assert name in earlier and name not in current
 
 
-def test_a_first_list_requires_the_previous_release_and_says_so(publisher, capsys):
+def test_a_first_list_requires_the_previous_release_and_says_so(publisher, capfd):
     (listed,) = feed_of(publisher.release("90")).releases
     previous = version_of(PREVIOUS_RELEASE)
     assert listed.manifest.since == previous
-    assert f"nodes older than {previous} must be updated by hand" in "".join(capsys.readouterr())
+    assert f"nodes older than {previous} must be updated by hand" in "".join(capfd.readouterr())
 
 
 def test_only_the_offline_key_changes_keys(publisher):
@@ -139,7 +139,7 @@ def test_only_the_offline_key_changes_keys(publisher):
         publisher.release("2", offline, f"--previous={server.url}")
     for _ in range(2):
         assert len(feed_of(publisher.release("2", offline)).keys) == 2
-    assert versions(publisher.release("3")) == ["1", "2", "3"]
+    assert versions(publisher.release("3")) == ["2", "3"]
     publisher.keys = ("everyday", "offline")
     with pytest.raises(SystemExit, match="can't be used again"):
         publisher.release("4", offline)

@@ -5,9 +5,11 @@ import re
 from urllib.parse import urlsplit
 
 from tests.release.answers import send
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.dataset import noise
 from tests.release.features import FeatureDataset
 from tests.release.nodes import ROOT, TreeNode
+from tests.release.released_code import shared_tree
 from tests.support.thumbnail_images import jpeg
 from tests.support.waiting import until
 from tests.web.console.visitor import new_member
@@ -122,7 +124,7 @@ def check_limits(family):
         assert not any(family.may_remove(user, f"{folder}new") for folder in folders)
 
 
-def test_the_release_reads_everything_and_gives_no_more(released_tree, tmp_path):
+def test_the_release_reads_everything_and_gives_no_more(tmp_path, tmp_path_factory):
     def link_statuses():
         return [family.status("GET", path, api="anonymous") for path in (*renamed, other)]
 
@@ -132,6 +134,7 @@ def test_the_release_reads_everything_and_gives_no_more(released_tree, tmp_path)
         node.start()
         assert node.running_tree() == tree
 
+    released_tree = shared_tree(PREVIOUS_RELEASE, tmp_path_factory)
     node = TreeNode(tmp_path / "node", copies=1)
     try:
         restart(released_tree)

@@ -5,6 +5,7 @@ import pytest
 from garage_lite.updates.manifest import MANIFEST_NAME
 from tests.packaging.stand_ins import Publishing, gnupg
 from tests.release.archives import PREVIOUS_RELEASE, version_of
+from tests.release.released_code import shared_tree
 from tests.support.waiting import until
 from tests.updates.programs import KEY, QUICK, ROOT, Box, make_program
 from tests.updates.releases import SOON, serving_releases
@@ -18,7 +19,7 @@ def publisher(tmp_path, monkeypatch):
         yield Publishing(tmp_path, monkeypatch)
 
 
-def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, released_tree):
+def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, tmp_path_factory):
     def program(file, version, everyday, offline, tree=ROOT):
         built_in = [
             (bytes(KEY.verify_key).hex(), everyday),
@@ -44,8 +45,11 @@ def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, rele
         publisher.key(name).with_suffix(".key.pub").read_text().strip() for name in publisher.keys
     ]
     with serving_releases() as server:
-        previous = version_of(PREVIOUS_RELEASE)
-        node.install(program(tmp_path / "old", previous, *public, released_tree))
+        previous, tree = (
+            version_of(PREVIOUS_RELEASE),
+            shared_tree(PREVIOUS_RELEASE, tmp_path_factory),
+        )
+        node.install(program(tmp_path / "old", previous, *public, tree))
         node.start()
         try:
             node.lay_out()

@@ -19,6 +19,7 @@ from tests.e2e.browser import PASSWORD
 from tests.e2e.client import Client
 from tests.release.archives import PREVIOUS_RELEASE, version_of
 from tests.release.dataset import MIB, noise
+from tests.release.released_code import shared_tree
 from tests.support.waiting import until
 from tests.updates.programs import HELD_TRIAL, KEY, Box, make_program
 
@@ -28,10 +29,11 @@ NAME = f"garage-lite-{NEW}-{own_architecture()}"
 
 
 @pytest.fixture(scope="module")
-def programs(released_tree, tmp_path_factory):
+def programs(tmp_path_factory):
     """A folder with the released program, and with this tree signed as the next release."""
     folder = tmp_path_factory.mktemp("programs")
-    make_program(folder / "old", OLD, HELD_TRIAL, tree=released_tree)
+    tree = shared_tree(PREVIOUS_RELEASE, tmp_path_factory)
+    make_program(folder / "old", OLD, HELD_TRIAL, tree=tree)
     key = folder / "key"
     key.touch(0o600)
     key.write_text(bytes(KEY).hex())
