@@ -136,7 +136,7 @@ def test_the_owner_learns_which_box_is_too_old_and_can_update_without_it(
             expect(problem(page, "can’t update itself")).to_contain_text(name)
             look(page, "updates-old-peer-overview")
 
-            # Without its peer the box has no quorum, and still takes the file and passes its trial.
+            # Without its peer the box has no write quorum. It takes the file and passes its trial.
             older.stop()
             cluster.until(lambda: box.connections() == 0)
             page.goto(f"{box.url}/#/settings/system")

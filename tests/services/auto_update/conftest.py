@@ -1,3 +1,5 @@
+"""A node with automatic updates turned on, and a server that offers it a release."""
+
 import pytest
 from nacl.signing import SigningKey
 

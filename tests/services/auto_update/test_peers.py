@@ -138,7 +138,7 @@ async def test_a_request_keeps_its_version_when_the_peers_catch_up(box):
     assert box.installed == ["97.0"]
 
 
-async def upload(box):
+async def upload_update(box):
     content = make_update(box.directory / "new.deb", "99.0", since=__version__).read_bytes()
     await box.updater.upload(mock.AsyncMock(side_effect=[content, b""]))
 
@@ -146,10 +146,10 @@ async def upload(box):
 async def test_a_file_is_refused_while_an_older_peer_is_connected(box):
     box.peers = [peer(OLDER)]
     with pytest.raises(UpdateRefused, match=f"attic runs {OLDER}"):
-        await upload(box)
+        await upload_update(box)
     assert not (box.directory / package.PACKAGE_FILE).exists()
     box.peers = []
-    await upload(box)
+    await upload_update(box)
     box.peers = [peer(OLDER)]
     with pytest.raises(UpdateRefused, match=f"attic runs {OLDER}"):
         await box.updater.start_install("99.0")
@@ -159,7 +159,7 @@ async def test_a_file_is_refused_while_an_older_peer_is_connected(box):
 @pytest.mark.parametrize("other", [peer(OLDER, is_connected=False), peer(None)])
 async def test_a_file_is_installed_if_the_peer_is_off_or_its_version_is_unknown(box, other):
     box.peers = [other]
-    await upload(box)
+    await upload_update(box)
     await box.updater.start_install("99.0")
     await until_async(lambda: not box.updater.lock.locked())
     assert box.installed == ["99.0"]
