@@ -78,7 +78,6 @@ def test_code_matches_no_message_by_its_wording():
     paths = [*SOURCE.rglob("*.py"), *(p for p in SOURCE.rglob("*.js") if "vendor" not in p.parts)]
     texts = {path.relative_to(SOURCE).as_posix(): path.read_text("utf-8") for path in paths}
     shared = {name for text in texts.values() for name in CONSTANT.findall(text) if name[0] != "_"}
-    del texts["core/text/released.py"]
     texts = {name: text for name, text in texts.items() if not name.startswith("core/migrations/")}
     found = {
         name: matched_words(text, shared) - OF_OTHER_PROGRAMS - NO_MESSAGES

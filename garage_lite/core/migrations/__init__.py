@@ -13,6 +13,6 @@ backups      the record of backups, the file of passphrases, and the name of a s
 console      the wizard's form values, and the entries of the audit log
 dynamic_dns  the state of dynamic DNS
 jobs         the records of imports and of restores from a backup
-losses       the row about losses and recoveries
+losses       the rows about losses and about a recovery
 messages     the codes of stored messages
 """

@@ -1,4 +1,4 @@
-"""The migration of the row in which core/cluster/sync/losses.py keeps its state."""
+"""Migrations of the rows in which a node keeps the state of its losses and of its recovery."""
 
 from __future__ import annotations
 
@@ -14,6 +14,14 @@ def losses_state(fields: list[Any]) -> list[Any]:
     match fields:
         case [due, settled, recovery, kinds, damaged, unreadable]:
             return [due, settled, _last_recovery(recovery), kinds, damaged, unreadable, []]
+    return fields
+
+
+def recovery_progress(fields: list[Any]) -> list[Any]:
+    """Up to 0.7.0, the row has no field for the code of the recovery's reason."""
+    match fields:
+        case [str(reason), _, _, _]:
+            return [*fields, code_json(with_sentence_code(reason))]
     return fields
 
 

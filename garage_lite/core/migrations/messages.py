@@ -51,6 +51,15 @@ def with_sentence_code(text: str) -> str:
     return text
 
 
+def recognizable(text: str) -> str:
+    """Return a message in words from which `with_sentence_code` gets its code back.
+
+    This is only for 0.6.0, which rejects a row of a recovery that has a field for the code.
+    """
+    words = _BEGINNINGS.get(code_of(text) or "")
+    return text if words is None or text.startswith(words) else f"{words} ({text})"
+
+
 def event_detail(detail: dict[str, Any]) -> dict[str, Any]:
     """Give its code to the reason of a health event, in a log or in the queue of alerts."""
     match detail:

@@ -20,9 +20,11 @@ from typing import NamedTuple
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.ids import NodeId
+from garage_lite.core.migrations.losses import recovery_progress
+from garage_lite.core.migrations.messages import recognizable
 from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.specs import TableGroup
-from garage_lite.core.text.released import received, recognizable
+from garage_lite.core.text.coded import restored
 
 TAG = 1
 
@@ -69,12 +71,12 @@ class RecoveryProgress:
     @classmethod
     @row_decoder
     def decode(cls, data: bytes) -> RecoveryProgress:
-        reason, stale, cleaned_shards, done_shards, *more = decode(data, TAG)
+        reason, stale, cleaned_shards, done_shards, code, *_ = recovery_progress(decode(data, TAG))
         cleaned, done = (
             frozenset(Shard(TableGroup(group), at) for group, at in shards)
             for shards in (cleaned_shards, done_shards)
         )
-        return cls(received(reason, more[0] if more else None), stale, cleaned, done)
+        return cls(restored(reason, code), stale, cleaned, done)
 
 
 @dataclass(frozen=True, slots=True)

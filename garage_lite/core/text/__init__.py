@@ -8,7 +8,6 @@ standard library.
     card          garage-lite.toml on the memory card
     wifi          the file of wpa_supplicant, and why it has not joined a network
     coded         messages with a code and values, for translation
-    released      the codes of the messages that older releases store and send
     passwords     which passwords and passphrases are too weak
     placeholders  texts such as $NAME that were saved in place of a secret
     plurals       a count with its noun

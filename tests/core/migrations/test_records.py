@@ -4,11 +4,14 @@ import copy
 
 import pytest
 
+from garage_lite.core.codec import encode
+from garage_lite.core.health.events import read_events
 from garage_lite.core.migrations.console import audit_entry, with_audit_details, wizard_drafts
 from garage_lite.core.migrations.dynamic_dns import dynamic_dns
 from garage_lite.core.migrations.jobs import bucket_job, import_record
 from garage_lite.core.migrations.losses import losses_state
-from garage_lite.core.migrations.messages import event_detail, with_sentence_code
+from garage_lite.core.migrations.messages import with_sentence_code
+from garage_lite.core.sync.recovery import RecoveryProgress
 from garage_lite.core.text.coded import code_of, value_of, with_code
 
 SAME_CONTENT = "The same content was already here, and keeps its own time and metadata."
@@ -142,9 +145,27 @@ def test_a_damaged_record_is_left_for_its_owner_to_report(migrate, damaged):
     ],
 )
 def test_the_reason_of_a_stored_event_gets_its_code(text, code):
-    reason = converted(event_detail, {"path": "/usb", "reason": text})["reason"]
+    (event,) = read_events([[1, "begun", "backup_failed", "ab", {"path": "/usb", "reason": text}]])
+    reason = event.about.detail["reason"]
     assert (reason, code_of(reason)) == (text, code)
 
 
 def test_a_recovery_from_a_backup_gets_its_address():
     assert value_of(with_sentence_code("backup: /mnt/usb"), "address") == "/mnt/usb"
+
+
+def test_the_reason_of_a_stored_recovery_gets_its_code():
+    row = encode(1, ["it was offline for too long, according to node 1", True, [], []])
+    assert code_of(RecoveryProgress.decode(row).reason) == "recovery.missed_collection"
+
+
+@pytest.mark.parametrize("code", ["recovery.missed_collection", "recovery.out_of_date"])
+def test_a_reworded_reason_of_a_recovery_is_known_after_a_restart(code):
+    stored = RecoveryProgress(with_code("Any words", code), stale=True).encode()
+    assert code_of(RecoveryProgress.decode(stored).reason) == code
+
+
+def test_a_recovery_that_was_stored_with_its_code_is_read():
+    code = {"messageCode": "recovery.out_of_date", "values": {}}
+    progress = RecoveryProgress.decode(encode(1, ["Any words", True, [], [], code]))
+    assert (progress.reason, code_of(progress.reason)) == ("Any words", "recovery.out_of_date")

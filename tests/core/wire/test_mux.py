@@ -8,6 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from garage_lite.core.errors import STORAGE_LIMIT_REACHED
+from garage_lite.core.text.coded import code_json, coded, with_code
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, WireDamaged
 from garage_lite.core.wire.mux import (
     CALLS_MAX,
@@ -385,3 +387,14 @@ def test_garbage_is_no_request_and_no_error(garbage: bytes) -> None:
 def test_deep_nesting_is_refused() -> None:
     with pytest.raises(WireDamaged):
         unpack_payload(b"\x91" * 100_000)
+
+
+def test_a_reworded_error_keeps_its_code_between_nodes() -> None:
+    sent = coded("job.failed", "Any words: {why}", why=with_code("More", STORAGE_LIMIT_REACHED))
+    assert code_json(unpack_error(pack_error("DiskFull", sent)).message) == code_json(sent)
+
+
+def test_a_code_that_does_not_fit_is_left_out() -> None:
+    sent = with_code("Any words", "large", **{f"value{n}": "x" * 1000 for n in range(100)})
+    assert len(packed := pack_error("Error", sent)) <= CHUNK_BYTES_MAX
+    assert unpack_error(packed).message == "Any words"
