@@ -41,7 +41,7 @@ async def test_the_record_is_stored_in_the_current_form_with_its_next_change():
 
 
 @simulated
-async def test_a_restore_converts_the_record_and_leaves_the_backup_as_it_is():
+async def test_a_restore_brings_the_schedule_back_and_leaves_the_backup_as_it_is():
     host = await host_of_0_1_0()
     async with stopped_node(host, host.config(), "attic", "/node/meta") as source:
         await create(host, source, located(FOLDER), ignore)
@@ -49,10 +49,7 @@ async def test_a_restore_converts_the_record_and_leaves_the_backup_as_it_is():
     await other.restore()
     assert other.contents("/usb") == host.contents("/usb")
     async with other.running() as running:
-        await running.node.state.set("backups", None)
-    async with other.running() as running:
-        (schedule,) = running.service.record.destinations
-        assert (schedule.address, schedule.interval_s, schedule.objects) == (FOLDER, 3600, 1)
+        assert running.service.record.destinations == (SCHEDULE,)
 
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EROFS])
