@@ -2,6 +2,9 @@
 
 It must then have every acknowledged file and no deleted one, and must end the layout change by
 itself. The release never runs beside this tree.
+
+A node that was away or removed is updated before it returns. Otherwise a release up to 0.3.0 can
+bring back deleted files, and one up to 0.4.0 can erase the node's data. No update undoes either.
 """
 
 import pytest

@@ -10,6 +10,11 @@ from tests.release.nodes import ROOT, wait_until_healthy
 from tests.release.released_code import shared_tree
 
 pytestmark = pytest.mark.tier("cluster")
+SHORT_WAIT_FOR_HANDOVER = """
+from garage_lite.core.workers.table import dead_nodes
+dead_nodes.HANDOVER_SECONDS = dead_nodes.WATCH_SECONDS
+"""
+"""The release has not skipped a removed node's handover, for which this tree waits five minutes."""
 
 
 @pytest.fixture(params=releases_with("absence"))
@@ -63,7 +68,7 @@ def test_the_update_ends_the_wait_for_a_dead_node(absence, release, is_removed, 
         assert client.call("GET", BUCKET, "kept/00").status == 503
     for node in (survivor, absent):
         node.stop()
-        node.tree = ROOT
+        node.tree, node.preamble = ROOT, SHORT_WAIT_FOR_HANDOVER
     start_together([survivor, absent])
     absence.until_served(survivor, absent)
     if is_removed:
