@@ -33,6 +33,8 @@ OF_OTHER_PROGRAMS = {
     *("API port", "Forbidden: No such key", "Unsupported header", "_FULL_PHRASES"),
     "_REFUSAL_OF_GARAGE",
 }
+OF_PREVIOUS_RELEASE = {"_LIMIT_WORDS"}
+"""0.6.0 answers a shared put without the message's code."""
 NO_MESSAGES = {
     # formats
     *("PRIVATE KEY", "PRIVATE KEY-----", "bytes {start}-", "# Made by Garage Lite", "_TITLE"),
@@ -80,7 +82,7 @@ def test_code_matches_no_message_by_its_wording():
     shared = {name for text in texts.values() for name in CONSTANT.findall(text) if name[0] != "_"}
     texts = {name: text for name, text in texts.items() if not name.startswith("core/migrations/")}
     found = {
-        name: matched_words(text, shared) - OF_OTHER_PROGRAMS - NO_MESSAGES
+        name: matched_words(text, shared) - OF_OTHER_PROGRAMS - OF_PREVIOUS_RELEASE - NO_MESSAGES
         for name, text in texts.items()
     }
     assert {name: words for name, words in found.items() if words} == {}
