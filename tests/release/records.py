@@ -32,9 +32,9 @@ from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.webhook import Mail, Webhook
 from garage_lite.services.auto_update.service import Failures
 from garage_lite.services.backup import secret_file
-from garage_lite.services.backup.check.verdicts import Damage
 from garage_lite.services.backup.files.request import FileRequest
 from garage_lite.services.backup.files.restore import Position
+from garage_lite.services.backup.readers.damage import Damage
 from garage_lite.services.certificates.monitor import DomainHistory
 from garage_lite.services.certificates.schedule import CertificateRecord
 from garage_lite.services.certificates.settings import HttpsSettings

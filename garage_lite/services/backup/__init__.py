@@ -17,6 +17,7 @@ metadata, so a backup does not depend on how the block store arranges its files.
     history        decides whether a node's state may replace a backup
     contents       the tables of a generation, and the blobs that its rows refer to
     left_out       the buckets that the owner leaves out of a destination
+    readers/       read one generation, whichever format it has
     generations    chooses a generation, and removes what none needs
     listing        describes the generations of a backup
     sources/       what a backup reads from

@@ -1,21 +1,24 @@
-"""Chooses a generation, finds the blobs that generations need, and removes all others."""
+"""Chooses a generation and its reader, finds the blobs that generations need, and prunes others."""
 
 from __future__ import annotations
 
 import contextlib
 import datetime
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from garage_lite.core.errors import InvalidArgument, StorageFailed
-from garage_lite.services.backup.contents import REFERRING_TABLES, blobs_of
+from garage_lite.services.backup.contents import blobs_of
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import format1
 from garage_lite.services.backup.opening.connect import Repository, claim_repository
+from garage_lite.services.backup.readers.format1 import Format1Reader
+from garage_lite.services.backup.readers.format2 import Format2Reader
+from garage_lite.services.backup.readers.interface import GenerationReader, Needs
 from garage_lite.services.backup.repository.backend import (
     BackupDamaged,
     BackupFailed,
@@ -26,13 +29,7 @@ from garage_lite.services.backup.repository.prune import prune
 from garage_lite.services.backup.repository.retention import COUNT_MAX, Retention
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.repository.second_copies import need_twice, store_twice
-from garage_lite.services.backup.repository.tables import (
-    Chunk,
-    Row,
-    read_manifest,
-    read_tables,
-    visit_rows,
-)
+from garage_lite.services.backup.repository.tables import Chunk, Row, visit_rows
 
 log = logging.getLogger(__name__)
 
@@ -110,17 +107,16 @@ def choose(
     return chosen
 
 
-async def settings_of(repository: Repository, generation: Generation) -> dict[str, Any]:
-    """Return what `settings.collect` returned for the generation. Raises BackupDamaged."""
+def reader_of(repository: Repository, generation: Generation) -> GenerationReader:
     if generation.format1 is not None:
-        return format1.parts_of(generation).settings
-    return (await read_manifest(repository.blobs, generation.manifest)).settings
+        return Format1Reader(repository, generation)
+    return Format2Reader(repository, generation)
 
 
 async def need_generations(repository: Repository, generations: Sequence[Generation]) -> None:
     """Make the table `needed` hold exactly the blobs of these generations. Raises BackupDamaged.
 
-    That includes blocks that the node had lost, unless the generation is of format 1.
+    That may include blocks that the node had lost.
     """
     for causes in (await mark(repository, generations)).values():
         raise BackupDamaged(causes[0])
@@ -139,13 +135,9 @@ async def mark(
     for statement in _MARKING:
         await scratch.query(statement)
     for at, generation in enumerate(generations):
-        try:
-            if generation.format1 is None:
-                await _need_chunks(blobs, generation, at, use_cache)
-            elif causes := await _need_listed_blocks(repository, generation):
-                damage[at] = causes
-        except BackupDamaged as error:
-            damage[at] = [error.message]
+        needs = reader_of(repository, generation).needs(use_cache=use_cache)
+        if causes := await _mark_needs(blobs, needs, at):
+            damage[at] = causes
     users = "SELECT generation FROM marked_chunks WHERE base = ? AND changes = ?"
     async for rows in scratch.batches("SELECT DISTINCT base, changes FROM marked_chunks"):
         chunks = [Chunk(b"", base, changes or None) for base, changes in rows]
@@ -169,32 +161,25 @@ async def _mark(blobs: Blobs, names: Iterable[bytes]) -> None:
     await blobs.scratch.for_each("INSERT INTO marked VALUES (?)", zip(names))
 
 
-async def _need_listed_blocks(repository: Repository, generation: Generation) -> list[str]:
+async def _mark_needs(blobs: Blobs, needs: AsyncIterator[Needs], at: int) -> list[str]:
+    """Mark a generation's blobs, and note the chunks whose rows name further ones.
+
+    Return what could not be read.
+    """
     causes = []
-    for piece in format1.parts_of(generation).block_list:
-        try:
-            await _mark(repository.blobs, await format1.listed_blocks(repository, piece))
-        except BackupDamaged as error:
-            causes.append(error.message)
+    try:
+        async for part in needs:
+            await _mark(blobs, part.blobs)
+            if part.chunks:
+                await blobs.scratch.for_each(
+                    "INSERT OR IGNORE INTO marked_chunks VALUES (?, ?, ?)",
+                    [(each.base, each.changes or b"", at) for each in part.chunks],
+                )
+            if part.damage is not None:
+                causes.append(part.damage)
+    except BackupDamaged as error:
+        causes.append(error.message)
     return causes
-
-
-async def _need_chunks(blobs: Blobs, generation: Generation, at: int, use_cache: bool) -> None:
-    """Mark the generation's metadata, and note the chunks whose rows name further blobs."""
-    pieces = generation.manifest
-    with contextlib.suppress(ValueError, TypeError):  # `read_manifest` reports it
-        await _mark(blobs, [bytes.fromhex(piece) for piece in pieces])
-    if use_cache:
-        tables = await read_tables(blobs, pieces)
-    else:
-        tables = (await read_manifest(blobs, pieces)).tables
-    for table, chunks in tables.items():
-        await _mark(blobs, [blob for each in chunks for blob in (each.base, each.changes) if blob])
-        if table in REFERRING_TABLES:
-            await blobs.scratch.for_each(
-                "INSERT OR IGNORE INTO marked_chunks VALUES (?, ?, ?)",
-                [(each.base, each.changes or b"", at) for each in chunks],
-            )
 
 
 async def _need_referred(blobs: Blobs, chunks: Sequence[Chunk]) -> list[tuple[Chunk, str]]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import importlib
 import os
 import pwd
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
@@ -219,3 +220,8 @@ async def threads(
 def is_trial_restore(host: Host, config: Config) -> bool:
     """This blocks."""
     return host.files.exists(f"{config.metadata_dir}/{TRIAL_MARKER}")
+
+
+async def import_in_thread(name: str) -> None:
+    """Import a module of the backup service in a thread, because it would stall the event loop."""
+    await asyncio.to_thread(importlib.import_module, f"garage_lite.services.backup.{name}")

@@ -36,11 +36,11 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.node import Node
-from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.host import Host, import_in_thread
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.passphrase import as_generated, new_passphrase
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.schedule.destinations import Destinations, import_in_thread
+from garage_lite.services.backup.schedule.destinations import Destinations
 from garage_lite.services.backup.schedule.dispatcher import Dispatcher
 from garage_lite.services.backup.schedule.priorities import Claim, Kind
 from garage_lite.services.backup.secret_file import Secrets

@@ -5,8 +5,9 @@ import pytest
 from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.store.restore_plan import Placement
 from garage_lite.core.store.versions.placing import Place
-from garage_lite.services.backup.check.verify import Damage, _Findings
+from garage_lite.services.backup.check.verify import _Findings
 from garage_lite.services.backup.files.writing import Outcome, _Present, _result_if_matching
+from garage_lite.services.backup.readers.damage import Damage
 from garage_lite.services.backup.schedule import priorities
 from garage_lite.services.backup.schedule.priorities import Claim, Kind
 from garage_lite.services.backup.secret_file import Secrets

@@ -242,7 +242,7 @@ async def test_small_files_are_received_together_and_only_their_rows_are_read(
         assert link.received < 500_000 and link.requests < 10
         read, read_chunk = [], tables.read_chunk
         monkeypatch.setattr(
-            "garage_lite.services.backup.restore.salvage.read_chunk",
+            "garage_lite.services.backup.readers.salvage.read_chunk",
             lambda blobs, chunk: read.append(chunk) or read_chunk(blobs, chunk),
         )
         await (await start(running, target, prefix="0/77")).job.wait()

@@ -14,7 +14,7 @@ from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import SECRETS_NAME, ScheduleOptions
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.services.backup.create import run as create
-from garage_lite.services.backup.generations import set_retention, settings_of
+from garage_lite.services.backup.generations import reader_of, set_retention
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune
@@ -224,7 +224,7 @@ async def with_folder_of_a_release():
         await node.put(**OLD)
         created = await node.back_up(path=model)
     async with open_repository(host, model) as repository:
-        settings = await settings_of(repository, created.generation)
+        settings = await reader_of(repository, created.generation).settings()
     for path in host.contents(model.address):
         host.files.remove(path)
 

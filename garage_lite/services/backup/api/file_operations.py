@@ -16,9 +16,9 @@ from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.core.workers.restore_progress import Phase, RestoreProgress
 from garage_lite.services.backup.api.operations import BACKUPS, RESTORE_KIND
+from garage_lite.services.backup.host import import_in_thread
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.caches import with_sound_cache
-from garage_lite.services.backup.schedule.destinations import import_in_thread
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.bucket_restore import (

@@ -32,11 +32,11 @@ from garage_lite.core.net.rpc.session import JSON_API, RpcClient, RpcReply
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import cancel_and_wait, in_background, wait_for_event
 from garage_lite.core.wire.mux import PeerFailed
-from garage_lite.services.backup.check.verdicts import NAMED_MAX
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.history import Saved
 from garage_lite.services.backup.left_out import BucketChanges
 from garage_lite.services.backup.location import Ancestry, Claimant, Location, Seen
+from garage_lite.services.backup.readers.damage import NAMED_MAX
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.root import Owner
 from garage_lite.services.backup.schedule.priorities import Claim

@@ -13,48 +13,13 @@ from typing import Final
 import msgpack
 from blake3 import blake3
 
-from garage_lite.core.records import pack, stored, unpack
+from garage_lite.core.records import pack, unpack
+from garage_lite.services.backup.readers.damage import Damage
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation, Root
 
-NAMED_MAX: Final = 100
-ABSENT_MAX: Final = 16
 _NAME: Final = "verdicts 1"
 _ASKED: Final = "losses when a check was requested"
-
-
-@stored(as_array=True)
-@dataclass(slots=True)
-class Damage:
-    """What is damaged or missing in a backup."""
-
-    blocks: int = 0
-    metadata: int = 0
-    """Damaged metadata. With any, some objects can't be found."""
-    indexes: int = 0
-    """The copies of the root, and the index files. Nothing is lost with them."""
-    packs: int = 0
-    """The damaged packs, up to NAMED_MAX."""
-    named: list[str] = field(default_factory=list)
-    """Descriptions of the first NAMED_MAX."""
-    absent: list[bytes] = field(default_factory=list)
-    """The first ABSENT_MAX of the blobs that one generation lacks."""
-    is_manifest_lost: bool = False
-    """Whether nothing of one generation can be restored."""
-
-    @property
-    def count(self) -> int:
-        return max(self.blocks + self.metadata, self.packs) + self.indexes
-
-    def name(self, text: str) -> None:
-        if len(self.named) < NAMED_MAX and text not in self.named:
-            self.named.append(text)
-
-    def add(self, other: Damage) -> None:
-        self.blocks += other.blocks
-        self.metadata += other.metadata
-        for text in other.named:
-            self.name(text)
 
 
 @dataclass(slots=True)

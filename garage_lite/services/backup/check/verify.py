@@ -7,37 +7,31 @@ has, so what older generations alone lack is reported apart, with advice, and is
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.health.backups import DamagedGeneration, Progress
 from garage_lite.services.backup.check.verdicts import (
-    ABSENT_MAX,
-    NAMED_MAX,
     Verdicts,
     key_of,
     load_verdicts,
     save_verdicts,
 )
-from garage_lite.services.backup.check.verdicts import Damage as Damage
-from garage_lite.services.backup.check.walk import Meter, Resumable, Walk
-from garage_lite.services.backup.generations import mark, shown_time
-from garage_lite.services.backup.host import Host, threads
+from garage_lite.services.backup.check.walk import Resumable, Walk
+from garage_lite.services.backup.generations import mark, reader_of, shown_time
+from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
-from garage_lite.services.backup.opening import format1
 from garage_lite.services.backup.opening.connect import Repository, open_repository
 from garage_lite.services.backup.opening.damage_note import write_note
 from garage_lite.services.backup.read_progress import counting_reads
+from garage_lite.services.backup.readers.damage import NAMED_MAX, Damage, Meter
 from garage_lite.services.backup.repository import pack
-from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
-from garage_lite.services.backup.repository.blobs import NEEDED_COPIES, Blobs
+from garage_lite.services.backup.repository.backend import BackupFailed
+from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.index import id_of
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.repository.second_copies import has_lost_a_copy
-from garage_lite.services.backup.repository.tables import read_tables
 
 Report = Callable[[Progress], None]
 
@@ -149,15 +143,11 @@ async def _find_damage(repository: Repository, verdicts: Verdicts, meter: Meter)
 
 
 async def _problems_of_newest(repository: Repository, damage: Damage) -> list[str]:
-    """Return what the newest generation lacked already when it was made.
-
-    A run records that. If an old release did not, the rows are checked now, unless damaged.
-    """
+    """Return what the newest generation lacked already when it was made."""
     generation = repository.root.generations[0]
-    was_checked = not generation.format1 or generation.problems or generation.history
-    if was_checked or damage.metadata:
+    if damage.metadata:
         return generation.problems
-    return await _unsound_objects(repository, generation)
+    return await reader_of(repository, generation).problems()
 
 
 def _damaged_generations(root: Root, older: Sequence[Damage]) -> list[DamagedGeneration]:
@@ -269,11 +259,7 @@ async def _check_generations(
     repository: Repository, generations: Sequence[Generation], meter: Meter
 ) -> list[Damage]:
     """Return what each generation lacks. Usually one pass shows that none lacks anything."""
-    whole = [
-        each
-        for each in generations
-        if each.format1 is None and not (each.lost_blocks or each.is_checkpoint)
-    ]
+    whole = [each for each in generations if reader_of(repository, each).is_all_in_packs]
     blobs = repository.blobs
     if whole and any((await mark(repository, whole), [True async for _ in blobs.absent()])):
         whole = []
@@ -300,91 +286,9 @@ async def check_generation(
 async def _lacking(
     repository: Repository, generation: Generation, meter: Meter, *, read_packs: bool
 ) -> Damage:
-    blobs, damage = repository.blobs, Damage()
+    damage = Damage()
     for cause in (await mark(repository, [generation])).get(0, ()):
         damage.metadata += 1
         damage.name(cause)
-    metadata = await _metadata_blobs(blobs, generation)
-    damage.is_manifest_lost = bool(damage.metadata) and not metadata
-    if read_packs:
-        if generation.format1 is None:
-            ((size,),) = await blobs.scratch.query(f"SELECT total(length) FROM ({NEEDED_COPIES})")
-            meter.total_size = int(size)
-        async with blobs.read_needed() as batches:
-            async for batch in batches:
-                meter.advance(len(batch), sum(each.stored.size for each in batch if each.stored))
-                for blob in (each.name for each in batch if each.stored is None):
-                    damage.metadata += blob in metadata
-                    damage.blocks += blob not in metadata
-                    damage.name(await blobs.describe_damage(blob))
-    if generation.format1 is not None:
-        await _check_pieces(repository, generation, meter, damage)
-        damage.is_manifest_lost = bool(damage.metadata)
-        return damage
-    absent = 0
-    async for rows in blobs.absent():
-        lost = [blob for (blob,) in rows if blob in metadata]
-        absent += len(rows) - len(lost)
-        damage.absent = [*lost, *damage.absent, *(blob for (blob,) in rows)][:ABSENT_MAX]
-        damage.is_manifest_lost |= any(blob.hex() in generation.manifest for blob in lost)
-        if lost and not damage.metadata:
-            damage.metadata += 1
-            damage.name(f"a file in {pack.PACKS}/ that held metadata is missing or damaged")
-    if absent > generation.lost_blocks and not generation.is_checkpoint:
-        damage.blocks += absent - generation.lost_blocks
-        damage.name(f"a file in {pack.PACKS}/ that held blocks is missing or damaged")
+    await reader_of(repository, generation).check(damage, meter, read_packs=read_packs)
     return damage
-
-
-async def _metadata_blobs(blobs: Blobs, generation: Generation) -> set[bytes]:
-    """The set is empty if the manifest can't be read. `mark` reports that."""
-    if generation.format1 is None:
-        with contextlib.suppress(BackupDamaged, ValueError):
-            tables = (await read_tables(blobs, generation.manifest)).values()
-            chunks = {blob for chunks in tables for each in chunks for blob in each[1:] if blob}
-            return chunks | set(map(bytes.fromhex, generation.manifest))
-    return set()
-
-
-async def _check_pieces(
-    repository: Repository, generation: Generation, meter: Meter, damage: Damage
-) -> None:
-    """Read the files of format 1: the metadata, and the blocks that are in no pack."""
-    for pieces in format1.parts_of(generation).metadata.values():
-        for piece in pieces:
-            try:
-                meter.advance(0, len(await format1.read_metadata(repository, piece)))
-            except BackupDamaged as error:
-                damage.metadata += 1
-                damage.name(error.message)
-    async for rows in repository.blobs.absent():
-        for (block,) in rows:
-            try:
-                meter.advance(1, (await format1.read_block(repository, block)).size)
-            except BackupDamaged as error:
-                damage.blocks += 1
-                damage.name(error.message)
-
-
-async def _unsound_objects(repository: Repository, generation: Generation) -> list[str]:
-    """Check the rows of a backup that an older release made without checking them.
-
-    The metadata is read from a temporary copy, because its files are memory-mapped.
-    """
-    from garage_lite.services.backup.sources.source import Metadata
-
-    host = repository.host
-    parent = host.temporary_directory()
-    directory = f"{parent}/garage-lite-verify-{host.entropy.token(8).hex()}"
-    async with threads(1) as (run, stack):
-        try:
-            await run(host.files.make_directory, directory)
-            stack.callback(remove_snapshot, host.files, directory)
-            await format1.extract_metadata(repository, generation, host.files, directory)
-        except OSError as error:
-            raise BackupFailed(
-                f"An older version made this backup. Checking its objects needs a copy of its"
-                f" metadata in {parent}, which failed: {error.strerror}. Set TMPDIR to another"
-                " folder, or update the backup first."
-            ) from error
-        return await run(lambda: Metadata(host, directory, stack).unsound_objects())

@@ -16,10 +16,11 @@ from typing import Any, Final
 import msgpack
 
 from garage_lite.core import records
-from garage_lite.core.health.backups import CheckPass, Progress
+from garage_lite.core.health.backups import CheckPass
 from garage_lite.services.backup.check.suspects import named_suspects, read_claimed, unread_suspects
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.opening.damage_note import DamageNote, read_note, write_note
+from garage_lite.services.backup.readers.damage import Meter
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import BackupFailed, ReportsDamage
 from garage_lite.services.backup.repository.blobs import Checked
@@ -45,19 +46,6 @@ class Resumable:
     """For the daily check: returns how many bytes to read of a backup of this size."""
     reported: Sequence[bytes] = ()
     """For the daily check: the names of packs that are said to be damaged."""
-
-
-class Meter:
-    def __init__(self, report: Callable[[Progress], None]) -> None:
-        self._report = report
-        self.done = self.total = self.size = self.total_size = 0
-
-    def advance(self, blobs: int, size: int) -> None:
-        self.done += blobs
-        self.size += size
-        total = self.total and max(self.total, self.done)
-        total_size = self.total_size and max(self.total_size, self.size)
-        self._report(Progress("verify", self.done, total, self.size, total_size))
 
 
 def latest(backup: str, *passes: CheckPass | None) -> CheckPass | None:

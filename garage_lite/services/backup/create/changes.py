@@ -29,7 +29,7 @@ from garage_lite.core.model.uploads import UploadPart
 from garage_lite.core.table.specs import bloom_prefix_of
 from garage_lite.services.backup.contents import TABLES, blobs_of
 from garage_lite.services.backup.create.staging import MALFORMED, USED_BLOCKS, Staging
-from garage_lite.services.backup.generations import need_generations
+from garage_lite.services.backup.generations import need_generations, reader_of
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter, read_ahead
@@ -39,7 +39,6 @@ from garage_lite.services.backup.repository.tables import (
     Row,
     Tables,
     read_chunk,
-    read_tables,
     scan,
     write_table,
 )
@@ -87,13 +86,14 @@ async def note_whole(blobs: Blobs, generation: Generation, losses: int) -> None:
 async def changes_since_newest(repository: Repository, losses: int) -> Changes | None:
     """Return None unless the newest generation is complete, and the backup has all its blobs."""
     blobs, newest = repository.blobs, next(iter(repository.root.generations), None)
-    if newest is None or newest.format1 is not None or not newest.is_complete:
+    if newest is None or not newest.is_complete:
+        return None
+    if (tables := await reader_of(repository, newest).reusable_tables()) is None:
         return None
     if json.loads(await blobs.cache.get(_WHOLE) or b"null") != [newest.manifest, losses]:
         await need_generations(repository, [newest])
         async for _ in blobs.absent():
             return None
-    tables = await read_tables(blobs, newest.manifest)
     for table in ("touched", "gone", "block_changes"):
         await blobs.scratch.query(f"DROP TABLE IF EXISTS {table}")
     for statement in _SCHEMA:

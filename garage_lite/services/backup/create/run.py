@@ -33,7 +33,7 @@ from garage_lite.services.backup.create.cleanup import prune_if_due, with_room
 from garage_lite.services.backup.create.copying import Copy
 from garage_lite.services.backup.create.copying import Report as Report
 from garage_lite.services.backup.create.staging import Staging
-from garage_lite.services.backup.generations import commit_generations
+from garage_lite.services.backup.generations import commit_generations, reader_of
 from garage_lite.services.backup.history import ADVICE, Saved
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.left_out import BucketChanges, in_history, last_choice, left_out_of
@@ -59,12 +59,7 @@ from garage_lite.services.backup.repository.root import (
     Summary,
 )
 from garage_lite.services.backup.repository.scratch import Scratch
-from garage_lite.services.backup.repository.tables import (
-    Manifest,
-    Tables,
-    read_tables,
-    write_manifest,
-)
+from garage_lite.services.backup.repository.tables import Manifest, Tables, write_manifest
 from garage_lite.services.backup.sources.source import BackupSource, stored_size_in
 from garage_lite.units import format_size
 
@@ -289,11 +284,13 @@ class _Run:
 
 async def _previous_tables(repository: Repository) -> Tables:
     for generation in repository.root.generations:
-        if generation.format1 is None:
-            try:
-                return await read_tables(repository.blobs, generation.manifest)
-            except BackupDamaged as error:
-                log.warning("An earlier generation is damaged: %s", error.message)
+        try:
+            tables = await reader_of(repository, generation).reusable_tables()
+        except BackupDamaged as error:
+            log.warning("An earlier generation is damaged: %s", error.message)
+            continue
+        if tables is not None:
+            return tables
     return {}
 
 

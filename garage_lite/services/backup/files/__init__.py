@@ -2,7 +2,6 @@
 
 export_source  one bucket of a generation, as a source of objects
 browsing       lists the buckets, folders and objects of a generation
-copied_rows    copies the rows of some objects to a temporary database
 chosen         the versions that come back from several generations, as a source of objects
 past           chooses those of a time between two generations
 undo           chooses those that one author has deleted or overwritten

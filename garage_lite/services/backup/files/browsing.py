@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from operator import itemgetter
 from typing import Final
 
 from garage_lite.core.ids import BucketId
@@ -18,24 +16,18 @@ from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, after_prefix
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.restore_checks import RestorePoint
-from garage_lite.services.backup.files.copied_rows import CopiedRows
 from garage_lite.services.backup.files.export_source import (
     WHERE,
     BackupExportSource,
     backup_source,
-    open_rows,
     refuse_left_out,
 )
 from garage_lite.services.backup.files.past import generations_around, past_source
+from garage_lite.services.backup.generations import reader_of
 from garage_lite.services.backup.opening.connect import Repository
-from garage_lite.services.backup.repository.blobs import Blobs
+from garage_lite.services.backup.readers.rows import GenerationRows
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.backup.repository.tables import Chunk, Row
-from garage_lite.services.backup.restore.salvage import (
-    LostRows,
-    chunks_between,
-    readable_chunk,
-)
+from garage_lite.services.backup.repository.tables import Row
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import Rows, bucket_names, find_bucket
 
@@ -63,7 +55,7 @@ class Page:
 
 async def list_buckets(repository: Repository, generation: Generation) -> dict[BucketId, list[str]]:
     """Return the names of each bucket, except friends'. Raises ExportFailed or GarageLiteError."""
-    async with open_rows(repository, generation) as rows:
+    async with reader_of(repository, generation).open_rows() as rows:
         return await in_thread(_own_bucket_names, rows)
 
 
@@ -80,16 +72,12 @@ async def list_folder(
     repository: Repository, generation: Generation, name: str, prefix: bytes, start: bytes = b""
 ) -> Page:
     """List a bucket as S3 does with the delimiter "/". Raises ExportFailed or GarageLiteError."""
-    async with open_rows(repository, generation) as rows:
+    async with reader_of(repository, generation).open_rows() as rows:
         page = Page(await in_thread(find_bucket, rows, name, WHERE))
         refuse_left_out(repository, generation, page.bucket)
-        if not isinstance(rows, CopiedRows):
-            await _fill(page, partial(in_thread, _first_row, rows), prefix, start)
-            return page
         end = after_prefix(rowkeys.in_bucket(Table.OBJECT, page.bucket) + rowkeys.escape(prefix))
-        cursor = _ChunkCursor(repository.blobs, rows.chunks(Table.OBJECT), end)
-        await _fill(page, cursor.first_row, prefix, start)
-        page.damage = [text for e in cursor.lost if (text := e.describe_objects(page.bucket))]
+        await _fill(page, partial(rows.first_object_row, end=end), prefix, start)
+        page.damage = [text for e in rows.lost if (text := e.describe_objects(page.bucket))]
         if generation.is_checkpoint:
             await _find_not_sent(repository, generation, rows, page)
     return page
@@ -110,14 +98,14 @@ async def list_past(
 
 
 async def _find_not_sent(
-    repository: Repository, generation: Generation, rows: CopiedRows, page: Page
+    repository: Repository, generation: Generation, rows: GenerationRows, page: Page
 ) -> None:
     def row(name: bytes, version: ObjectVersion) -> Row:
         prefix = rowkeys.object_prefix(page.bucket, name)
         return rowkeys.object_row(prefix, version.timestamp), version.encode()
 
     await rows.add([row(*each) for each in page.objects])
-    await rows.copy_data()
+    await rows.load_data()
     source = await in_thread(
         BackupExportSource, repository, generation, rows, page.bucket, ClusterKeys(), b""
     )
@@ -148,30 +136,3 @@ async def _fill(page: Page, next_row: NextRow, prefix: bytes, start: bytes) -> N
             position = after_prefix(in_bucket + rowkeys.escape(page.folders[-1]))
         elif version.has_data:
             page.objects.append((name, version))
-
-
-def _first_row(rows: Rows, position: bytes) -> Row | None:
-    batches = rows.scan(position, bytes((Table.OBJECT + 1,)))
-    return next(((keys[0], values[0]) for keys, values in batches if keys), None)
-
-
-class _ChunkCursor:
-    """Reads only the chunks that a listing stops in, each once."""
-
-    def __init__(self, blobs: Blobs, chunks: Sequence[Chunk], end: bytes) -> None:
-        self._blobs, self._chunks, self._end = blobs, chunks, end
-        self.lost: list[LostRows] = []
-        self._at = -1
-        self._rows: list[Row] = []
-
-    async def first_row(self, position: bytes) -> Row | None:
-        """The positions must not decrease."""
-        wanted = chunks_between(self._chunks, position, self._end)
-        for at in range(max(wanted.start, self._at), wanted.stop):
-            if at != self._at:
-                self._at = at
-                self._rows, lost = await readable_chunk(self._blobs, self._chunks, at)
-                self.lost += [lost] if lost else []
-            if (found := bisect_left(self._rows, position, key=itemgetter(0))) < len(self._rows):
-                return self._rows[found]
-        return None

@@ -10,8 +10,6 @@ from typing import Final
 
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME
 from garage_lite.core.block.format import plain_content
-from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.limits import BACKUP_BLOCK_BYTES, BLOCK_BYTES_MAX, KIB
@@ -24,24 +22,20 @@ from garage_lite.core.ports import Buffer
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import ContentKey, CustomerKey
-from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
-from garage_lite.services.backup.files.copied_rows import CopiedRows
-from garage_lite.services.backup.generations import settings_of
-from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.generations import reader_of
 from garage_lite.services.backup.left_out import absence
 from garage_lite.services.backup.opening.connect import Repository
-from garage_lite.services.backup.opening.format1 import extract_metadata
+from garage_lite.services.backup.readers.rows import GenerationRows
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.blobs import Blobs, Range
 from garage_lite.services.backup.repository.keys import SEGMENT_BYTES
 from garage_lite.services.backup.repository.pack import Entry as PackEntry
 from garage_lite.services.backup.repository.root import Generation
-from garage_lite.services.backup.repository.scratch import open_scratch
-from garage_lite.services.backup.repository.tables import Row, read_manifest
+from garage_lite.services.backup.repository.tables import Row
 from garage_lite.services.backup.sources.settings import saved_files
 from garage_lite.services.export.exporter import in_thread
-from garage_lite.services.export.offline import Rows, StoredSource, find_bucket
+from garage_lite.services.export.offline import StoredSource, find_bucket
 from garage_lite.services.export.source import (
     Content,
     Entry,
@@ -63,11 +57,13 @@ _PLACE: Final = (
 
 
 class BackupExportSource(StoredSource[tuple[BlockHash]]):
+    _rows: GenerationRows
+
     def __init__(
         self,
         repository: Repository,
         generation: Generation,
-        rows: Rows,
+        rows: GenerationRows,
         bucket: BucketId,
         keys: ClusterKeys,
         listed: bytes,
@@ -76,15 +72,14 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
         self._repository, self._is_checkpoint = repository, generation.is_checkpoint
         self._fetched: dict[bytes, bytes] = {}
         self._readers = 0
-        self._lost = rows.lost if isinstance(rows, CopiedRows) else []
-        self.lost_objects = [text for e in self._lost if (text := e.describe_objects(bucket))]
+        self.lost_objects = [text for e in rows.lost if (text := e.describe_objects(bucket))]
         """The key ranges whose rows can't be read."""
         self.bucket.damage += self.lost_objects
 
     def may_be_outdated(self, entry: Entry) -> bool:
         prefix = rowkeys.object_prefix(self.bucket.id, entry.key)
         row = rowkeys.object_row(prefix, entry.version.timestamp)
-        return any(e.may_hide_newer(row) for e in self._lost) or super().may_be_outdated(entry)
+        return any(e.may_hide_newer(row) for e in self._rows.lost) or super().may_be_outdated(entry)
 
     def version_at(self, key: bytes, stamp: rowkeys.VersionTimestamp) -> ObjectVersion:
         """Return a version that has been listed. This blocks."""
@@ -93,15 +88,15 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
 
     async def load_data(self, versions: AsyncIterator[Sequence[Row]]) -> None:
         """Make the content of some versions readable, in a source that was opened without data."""
-        if isinstance(self._rows, CopiedRows) and not self._is_checkpoint:
+        if not self._is_checkpoint:
             await self._rows.want_only(versions)
-            await self._rows.copy_data()
+            await self._rows.load_data()
 
     def _locate(self, block: BlockHash) -> tuple[BlockHash]:
         return (block,)
 
     def _inline(self, row: bytes) -> bytes | tuple[BlockHash] | None:
-        blob = self._rows.blob_of(row) if isinstance(self._rows, CopiedRows) else None
+        blob = self._rows.blob_of(row)
         return self._rows.get(row) if blob is None else (BlockHash(blob),)
 
     def _blobs_of(self, version: ObjectVersion) -> Iterator[bytes]:
@@ -175,20 +170,6 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
 
 
 @contextlib.asynccontextmanager
-async def open_rows(repository: Repository, generation: Generation) -> AsyncIterator[Rows]:
-    """Provide at least the buckets and their aliases. Raises ExportFailed or GarageLiteError."""
-    async with contextlib.AsyncExitStack() as stack:
-        if generation.format1 is not None:
-            yield await _extracted_rows(repository.host, repository, generation, stack)
-            return
-        manifest = await read_manifest(repository.blobs, generation.manifest)
-        scratch = await stack.enter_async_context(open_scratch())
-        rows = CopiedRows(scratch, repository.blobs, manifest)
-        await rows.copy_catalog()
-        yield rows
-
-
-@contextlib.asynccontextmanager
 async def backup_source(
     repository: Repository,
     generation: Generation,
@@ -207,18 +188,15 @@ async def backup_source(
     """
     async with contextlib.AsyncExitStack() as stack:
         try:
-            rows = await stack.enter_async_context(open_rows(repository, generation))
+            rows = await stack.enter_async_context(reader_of(repository, generation).open_rows())
             bucket = await in_thread(find_bucket, rows, name, WHERE)
             refuse_left_out(repository, generation, bucket)
             listed = in_bucket(Table.OBJECT, bucket) + escape(prefix) + KEY_END * is_one_key
-            if isinstance(rows, CopiedRows):
-                start = listed if after is None else rowkeys.object_prefix(bucket, after)
-                await rows.copy(start, after_prefix(listed))
-                if with_data or generation.is_checkpoint:
-                    await rows.copy_data()
-                saved = saved_files(rows.manifest.settings)
-            else:
-                saved = saved_files(await settings_of(repository, generation))
+            start = listed if after is None else rowkeys.object_prefix(bucket, after)
+            await rows.load(start, after_prefix(listed))
+            if with_data or generation.is_checkpoint:
+                await rows.load_data()
+            saved = saved_files(rows.settings)
         except BackupDamaged as error:
             raise ExportFailed(
                 f"this generation of the backup is damaged: {error.message}. Choose an earlier one"
@@ -244,26 +222,6 @@ def refuse_left_out(repository: Repository, generation: Generation, bucket: Buck
     """Raise ExportFailed for a bucket that would wrongly seem empty."""
     if (reason := absence(repository.root, generation, bucket)) is not None:
         raise ExportFailed(reason)
-
-
-async def _extracted_rows(
-    host: Host, repository: Repository, generation: Generation, stack: contextlib.AsyncExitStack
-) -> ReadableRows:
-    """Copy the metadata files of a generation of format 1 to a temporary directory."""
-    parent = host.temporary_directory()
-    directory = f"{parent}/garage-lite-export-{host.entropy.token(8).hex()}"
-    try:
-        await in_thread(host.files.make_directory, directory)
-        stack.push_async_callback(in_thread, remove_snapshot, host.files, directory)
-        await extract_metadata(repository, generation, host.files, directory)
-    except OSError as error:
-        raise ExportFailed(
-            f"an older version made this backup. Reading it needs a copy of its metadata in"
-            f" {parent}, which failed: {error.strerror}. Set TMPDIR to another folder."
-        ) from error
-    rows = await in_thread(ReadableRows, host.files, directory, SUFFIX_BYTES)
-    stack.callback(rows.close)
-    return rows
 
 
 def plan(places: Iterable[tuple[bytes, int, PackEntry]]) -> list[Range]:

@@ -346,10 +346,7 @@ class Repository:
     async def read_block(self, block: bytes) -> StoredBlock | None:
         """Return a verified block, or None if the backup has no good copy."""
         stored = (await self.blobs.find(block)).stored
-        if stored is None and any(each.format1 for each in self.root.generations):
-            with contextlib.suppress(BackupDamaged):
-                return await format1.read_block(self, block)
-        return stored
+        return await format1.unconverted_block(self, block) if stored is None else stored
 
 
 def _unfinished(address: str) -> BackupFailed:

@@ -25,6 +25,7 @@ list. That has a record of 36 bytes for each referenced block, in hash order: th
 of its piece (little endian), or 0 if the node had lost it.
 
 Converting moves the blocks into packs. The metadata pieces stay until their generation is dropped.
+`readers/format1.py` reads a generation through this module.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ _BLOCK_RECORD: Final = struct.Struct("<32sI")
 _HEADER: Final = re.compile(
     rb"garage-lite backup\nformat 1\nnode ([0-9a-f]{64})\nstore ([0-9a-f]{32})\n"
 )
-METADATA_FILE: Final = re.compile(r"[a-z0-9][a-z0-9-]*")
+_METADATA_FILE: Final = re.compile(r"[a-z0-9][a-z0-9-]*")
 _HASH: Final = re.compile(r"[0-9a-f]{64}")
 _PIECE_PATH: Final = re.compile(rf"(?:{BLOCKS}/[0-9a-f]{{2}}|{METADATA})/([0-9a-f]{{64}})(\.new)?")
 
@@ -105,7 +106,7 @@ def parts_of(generation: Generation) -> Parts:
     """Raises BackupDamaged, also for a name that would lead out of its directory."""
     with contextlib.suppress(TypeError, AttributeError):
         parts = Parts(**generation.format1 or {})
-        has_names = all(map(METADATA_FILE.fullmatch, parts.metadata))
+        has_names = all(map(_METADATA_FILE.fullmatch, parts.metadata))
         if has_names and all(map(_HASH.fullmatch, parts.pieces())) and parts.settings.keys():
             return parts
     raise BackupDamaged("the list of a generation's contents is not valid")
@@ -175,6 +176,16 @@ async def read_block(repository: Repository, block: bytes) -> StoredBlock:
     return (await _read_piece(repository, block_path(block), block))[0]
 
 
+async def unconverted_block(repository: Repository, block: bytes) -> StoredBlock | None:
+    """Return a verified block from outside the packs, or None if there is no good one."""
+    if not any(each.format1 for each in repository.root.generations):
+        return None
+    try:
+        return await read_block(repository, block)
+    except BackupDamaged:
+        return None
+
+
 async def read_metadata(repository: Repository, piece: str) -> bytes:
     """Return the verified content of a metadata piece. Raises BackupDamaged."""
     return (await _read_piece(repository, f"{METADATA}/{piece}", bytes.fromhex(piece)))[1]
@@ -193,13 +204,13 @@ async def extract_metadata(
         await run(lambda path=path: files.open(path, OpenMode.CREATE).close())
         for piece in pieces:
             content = await read_metadata(repository, piece)
-            await run(write_at, files, path, offset, content)
+            await run(_write_at, files, path, offset, content)
             offset += len(content)
         await run(_sync, files, path)
     await run(files.sync_directory, directory)
 
 
-def write_at(files: Files, path: str, offset: int, content: bytes) -> None:
+def _write_at(files: Files, path: str, offset: int, content: bytes) -> None:
     with contextlib.closing(files.open(path, OpenMode.UPDATE)) as file:
         file.write_at(offset, [content])
 
@@ -215,14 +226,6 @@ async def listed_blocks(repository: Repository, piece: str) -> list[BlockHash]:
     if len(records) % _BLOCK_RECORD.size:
         raise BackupDamaged(f"{METADATA}/{piece} is not a list of blocks")
     return [block for block, size in _BLOCK_RECORD.iter_unpack(records) if size != LOST]
-
-
-async def stored_blocks(
-    repository: Repository, generation: Generation
-) -> AsyncIterator[list[BlockHash]]:
-    """Yield, in batches, the blocks that the backup should have. Raises BackupDamaged."""
-    for piece in parts_of(generation).block_list:
-        yield await listed_blocks(repository, piece)
 
 
 async def _pieces(repository: Repository, top: str) -> AsyncIterator[tuple[str, bytes | None]]:

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 
-from garage_lite.core.ids import BlockHash
 from garage_lite.services.backup.opening.connect import Repository
+from garage_lite.services.backup.opening.format1 import unconverted_block
 from garage_lite.services.backup.repository.blobs import Blob
 
 
 async def needed_blobs(repository: Repository) -> AsyncGenerator[list[Blob], None]:
     """Yield every needed blob once, in batches, even without a good copy. Raises BackupFailed."""
-    has_files = any(each.format1 for each in repository.root.generations)
 
     async def from_file(name: bytes) -> Blob:
-        return Blob(name, await repository.read_block(BlockHash(name)) if has_files else None)
+        return Blob(name, await unconverted_block(repository, name))
 
     async with repository.blobs.read_needed() as batches:
         async for batch in batches:

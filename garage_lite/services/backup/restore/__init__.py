@@ -3,8 +3,6 @@
 run          checks a backup and an empty node, and restores the one into the other
 destination  decides where a restore puts the node and its settings
 filling      writes a generation into the stores of that node
-salvage      reads what is left of damaged tables
-survey       finds what a generation lacks, and selects the rows to restore
 report       names all that a partial restore lacks
 healing      reads missing blocks for the repair of a running node
 saved_keys   reads the cluster keys from backups, for an import

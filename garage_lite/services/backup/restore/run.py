@@ -41,11 +41,7 @@ from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.node import METALOG, RESTORE_MARKER
 from garage_lite.services.backup.check.verify import check_generation
 from garage_lite.services.backup.errors import VERIFY_ADVICE
-from garage_lite.services.backup.generations import (
-    DataMissing,
-    choose,
-    settings_of,
-)
+from garage_lite.services.backup.generations import DataMissing, choose, reader_of
 from garage_lite.services.backup.history import saved_losses
 from garage_lite.services.backup.host import (
     Host,
@@ -59,6 +55,7 @@ from garage_lite.services.backup.left_out import restore_notes
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import Repository, open_repository
 from garage_lite.services.backup.read_progress import counting_reads
+from garage_lite.services.backup.readers.survey import Survey
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.restore.destination import (
@@ -69,7 +66,6 @@ from garage_lite.services.backup.restore.destination import (
 )
 from garage_lite.services.backup.restore.filling import Filling
 from garage_lite.services.backup.restore.report import REPORT_NAME
-from garage_lite.services.backup.restore.survey import Survey, survey
 from garage_lite.services.backup.secret_file import with_confirmed
 from garage_lite.units import format_size
 
@@ -129,7 +125,7 @@ async def restore(
             ((sent,),) = await repository.blobs.scratch.query("SELECT total(length) FROM blobs")
             generation = replace(generation, block_bytes=min(generation.block_bytes, int(sent)))
         try:
-            settings = await settings_of(repository, generation)
+            settings = await reader_of(repository, generation).settings()
             if generation.members:
                 settings = for_new_cluster(host, settings)
             plan = await run(plan_restore, host, settings, destination)
@@ -149,19 +145,20 @@ async def restore(
             contents = _contents_id(generation, found)
             is_kept = await run(target.begin, contents)
             with counting_reads(report) as show:
-                filling = Filling(host, repository, generation, plan, show, log_file_bytes, found)
-                await filling.run(is_kept, lambda: run(target.keep_store, contents))
-            missing = filling.missing_blocks + filling.missing_values
-            if generation.format1 is not None:  # Its list of blocks leaves out the lost ones.
-                missing += generation.lost_blocks
-            if filling.first_missing and missing > generation.lost_blocks and not partial:
-                cause = await repository.blobs.describe_damage(filling.first_missing)
+                filling = Filling(
+                    host, repository, generation, plan, show, log_file_bytes, found, is_kept=is_kept
+                )
+                await filling.run(lambda: run(target.keep_store, contents))
+            counts = filling.counts
+            missing = counts.missing_blocks + counts.missing_values
+            if counts.first_missing and missing > generation.lost_blocks and not partial:
+                cause = await repository.blobs.describe_damage(counts.first_missing)
                 raise DataMissing(
                     f"The backup in {location.address} is damaged: {cause} (blocks affected:"
                     f" {missing}). The node will not start until a restore has finished.",
                     _PARTIAL,
                 )
-            lost = filling.lacking.losses(filling.missing_values, host.clock.now_ms())
+            lost = filling.lacking.losses(counts.missing_values, host.clock.now_ms())
             for loss in (*saved_losses(generation), *lost):
                 await run(record_loss, host.files, plan.metadata_dir, loss)
             await run(target.finish)
@@ -181,13 +178,13 @@ async def _check_backup(
 ) -> Survey:
     """Return what is lost. Without `partial`, raise DataMissing for it. Raises BackupDamaged."""
     report(Progress("verify"))
-    blobs, is_format1 = repository.blobs, generation.format1 is not None
+    blobs = repository.blobs
     blobs.keeps_metadata |= not repository.location.is_folder
-    found = Survey() if is_format1 else await survey(blobs, generation)
+    found = await reader_of(repository, generation).survey()
     is_small = repository.location.is_folder and generation.size <= READ_FIRST_BYTES_MAX
     if found.lost:
         cause = f"a part of its metadata can't be read. {next(found.describe_lost()).rstrip('.')}"
-    elif not is_resumed and (is_format1 or (is_small and not partial)):
+    elif not is_resumed and (not found.is_conclusive or (is_small and not partial)):
         damage = await check_generation(repository, generation, report)
         if damage.metadata:
             raise BackupDamaged(damage.named[0])

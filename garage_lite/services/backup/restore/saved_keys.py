@@ -10,7 +10,7 @@ from garage_lite.core.errors import GarageLiteError, InvalidArgument
 from garage_lite.core.health.backups import BackupSchedule
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.services.backup.generations import settings_of
+from garage_lite.services.backup.generations import reader_of
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import Repository, open_repository
@@ -23,7 +23,7 @@ async def keys_in(repository: Repository, name: str) -> tuple[ClusterKeys, Backu
     keys, damage = ClusterKeys(), None
     for generation in repository.root.generations:
         try:
-            settings = await settings_of(repository, generation)
+            settings = await reader_of(repository, generation).settings()
         except BackupDamaged as error:
             damage = error
             continue

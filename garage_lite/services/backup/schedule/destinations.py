@@ -6,7 +6,6 @@ Every node imports this module, so it imports the rest of the package only when 
 from __future__ import annotations
 
 import asyncio
-import importlib
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
@@ -38,7 +37,7 @@ from garage_lite.core.limits import (
 )
 from garage_lite.core.text.coded import shortened
 from garage_lite.node import Node
-from garage_lite.services.backup.host import Host
+from garage_lite.services.backup.host import Host, import_in_thread
 from garage_lite.services.backup.location import FolderDisk, Location, normal_address
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY, Backend
 from garage_lite.services.backup.repository.caches import node_caches
@@ -55,11 +54,6 @@ Change = Callable[[BackupRecord], BackupRecord]
 Connect = Callable[[], AbstractAsyncContextManager[Backend]]
 
 MESSAGE_CHARS_MAX: Final = 1000
-
-
-async def import_in_thread(name: str) -> None:
-    """Import a module of the backup service in a thread, because it would stall the event loop."""
-    await asyncio.to_thread(importlib.import_module, f"garage_lite.services.backup.{name}")
 
 
 class Destinations:

@@ -16,8 +16,9 @@ from garage_lite.core.health.backups import Progress
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.errors import BackupInUse
+from garage_lite.services.backup.host import import_in_thread
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.schedule.destinations import Destinations, import_in_thread
+from garage_lite.services.backup.schedule.destinations import Destinations
 from garage_lite.services.backup.schedule.priorities import Claim, Kind, Obstacle, plan
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ from zlib import crc32
 import pytest
 from blake3 import blake3
 
-from garage_lite.services.backup.generations import set_retention, settings_of
+from garage_lite.services.backup.generations import reader_of, set_retention
 from garage_lite.services.backup.opening import format1
 from garage_lite.services.backup.opening.connect import claim_repository, describe, open_repository
 from garage_lite.services.backup.repository import pack
@@ -91,7 +91,8 @@ async def test_the_old_generation_stays_until_retention_drops_it():
     assert await read_back(host) == [set(NEW), set(OLD)]
     async with open_repository(host, PLAIN) as repository:
         old = repository.root.generations[1]
-        assert await settings_of(repository, old) == SETTINGS and old.history == {"sequence": 7}
+        assert await reader_of(repository, old).settings() == SETTINGS
+        assert old.history == {"sequence": 7}
         host.files.make_directory("/copy")
         await format1.extract_metadata(repository, old, host.files, "/copy")
     assert host.contents("/copy") == {"/copy/manifest": b"onetwo"}

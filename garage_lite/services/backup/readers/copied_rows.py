@@ -7,7 +7,9 @@ collected first, and each chunk that has one of them is read once.
 from __future__ import annotations
 
 import contextlib
+from bisect import bisect_left
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from operator import itemgetter
 from typing import Final
 
 from garage_lite.core.disk.lsm.salvage import Gap
@@ -23,10 +25,15 @@ from garage_lite.core.model.rowkeys import (
     timestamp_of,
     version_id_of,
 )
+from garage_lite.services.backup.readers.salvage import (
+    LostRows,
+    chunks_between,
+    readable_chunk,
+    readable_chunks,
+)
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.scratch import Scratch
 from garage_lite.services.backup.repository.tables import Chunk, Manifest, Row
-from garage_lite.services.backup.restore.salvage import LostRows, chunks_between, readable_chunks
 
 _BATCH_ROWS: Final = 256
 _WANT: Final = "INSERT OR IGNORE INTO wanted VALUES (?)"
@@ -56,7 +63,7 @@ def _leads_to(rows: Iterable[Row]) -> Iterator[tuple[bytes]]:
 
 
 class CopiedRows:
-    """`Rows` in a database. An external value reads as empty; see `blob_of`."""
+    """See `GenerationRows`. Loading copies rows into a database."""
 
     losses: Sequence[str] = ()
     notes: Sequence[str] = ()
@@ -64,28 +71,30 @@ class CopiedRows:
     def __init__(self, scratch: Scratch, blobs: Blobs, manifest: Manifest) -> None:
         """While no rows are being copied, one thread at a time may call the blocking methods."""
         self._scratch, self._db = scratch, scratch.db
-        self._blobs, self.manifest = blobs, manifest
+        self._blobs, self._tables, self.settings = blobs, manifest.tables, manifest.settings
         self.lost: list[LostRows] = []
-        """The chunks that were needed so far, and could not be read."""
+        self._listed_at = -1
+        """The position of the chunk of objects in which a listing has last stopped."""
+        self._listed_rows: list[Row] = []
 
-    async def copy_catalog(self) -> None:
+    async def load_catalog(self) -> None:
         """Copy the buckets and their aliases. Call this first."""
         await self._scratch.query("CREATE TABLE rows (key PRIMARY KEY, value, blob) WITHOUT ROWID")
         await self._scratch.query("CREATE TABLE wanted (prefix PRIMARY KEY) WITHOUT ROWID")
-        await self.copy(bytes((Table.BUCKET,)), bytes((Table.BUCKET + 1,)))
+        await self.load(bytes((Table.BUCKET,)), bytes((Table.BUCKET + 1,)))
         if self.lost:
             await self._copy_first_objects()
-        await self.copy(bytes((Table.ALIAS,)), bytes((Table.ALIAS + 1,)))
+        await self.load(bytes((Table.ALIAS,)), bytes((Table.ALIAS + 1,)))
 
     async def _copy_first_objects(self) -> None:
         """A bucket whose own row is lost is found by its objects."""
-        batches = readable_chunks(self._blobs, self.chunks(Table.OBJECT))
+        batches = readable_chunks(self._blobs, self._chunks(Table.OBJECT))
         async with contextlib.aclosing(batches):
             async for rows, _ in batches:
                 await self._insert({bucket_of(row[0]): row for row in reversed(rows)}.values())
 
-    def chunks(self, table: int) -> Sequence[Chunk]:
-        return self.manifest.tables.get(table, ())
+    def _chunks(self, table: int) -> Sequence[Chunk]:
+        return self._tables.get(table, ())
 
     async def _insert(self, rows: Iterable[Row]) -> None:
         await self._scratch.for_each(
@@ -94,13 +103,13 @@ class CopiedRows:
         )
 
     async def add(self, rows: Sequence[Row]) -> None:
-        """Store rows, and have `copy_data` copy those that they lead to."""
+        """Store rows, and have `load_data` copy those that they lead to."""
         await self._insert(rows)
         await self._scratch.for_each(_WANT, _leads_to(rows))
 
-    async def copy(self, start: bytes, end: bytes) -> None:
+    async def load(self, start: bytes, end: bytes) -> None:
         """Copy the rows of one table from `start` up to `end`."""
-        chunks = self.chunks(table_of(start))
+        chunks = self._chunks(table_of(start))
         batches = readable_chunks(self._blobs, chunks, chunks_between(chunks, start, end))
         async with contextlib.aclosing(batches):
             async for rows, lost in batches:
@@ -108,18 +117,18 @@ class CopiedRows:
                 await self.add([row for row in rows if start <= row[0] < end])
 
     async def want_only(self, batches: AsyncIterator[Sequence[Row]]) -> None:
-        """Have `copy_data` copy only the rows that these versions lead to."""
+        """Have `load_data` copy only the rows that these versions lead to."""
         await self._scratch.query("DELETE FROM wanted")
         async for rows in batches:
             await self._scratch.for_each(_WANT, _leads_to(rows))
 
-    async def copy_data(self) -> None:
+    async def load_data(self) -> None:
         """Copy the rows that lead to the data of the versions that were added."""
         statement = "SELECT prefix FROM wanted WHERE prefix BETWEEN ? AND ?"
 
         def positions(table: Table) -> list[int]:
             wanted = self._db.execute(statement, (bytes((table,)), bytes((table + 1,))))
-            ranges = (chunks_between(self.chunks(table), p, after_prefix(p)) for (p,) in wanted)
+            ranges = (chunks_between(self._chunks(table), p, after_prefix(p)) for (p,) in wanted)
             return sorted({at for each in ranges for at in each})
 
         def selected(rows: list[Row]) -> list[Row]:
@@ -130,11 +139,25 @@ class CopiedRows:
 
         for table in _DATA_TABLES.values():
             needed = await self._scratch.run(positions, table)
-            batches = readable_chunks(self._blobs, self.chunks(table), needed)
+            batches = readable_chunks(self._blobs, self._chunks(table), needed)
             async with contextlib.aclosing(batches):
                 async for rows, _ in batches:
                     if rows:
                         await self.add(await self._scratch.run(selected, rows))
+
+    async def first_object_row(self, position: bytes, end: bytes) -> Row | None:
+        """Read only the chunks that a listing stops in, each once."""
+        chunks = self._chunks(Table.OBJECT)
+        wanted = chunks_between(chunks, position, end)
+        for at in range(max(wanted.start, self._listed_at), wanted.stop):
+            if at != self._listed_at:
+                self._listed_at = at
+                self._listed_rows, lost = await readable_chunk(self._blobs, chunks, at)
+                self.lost += [lost] if lost else []
+            found = bisect_left(self._listed_rows, position, key=itemgetter(0))
+            if found < len(self._listed_rows):
+                return self._listed_rows[found]
+        return None
 
     def _field(self, name: str, key: bytes) -> bytes | None:
         found = self._db.execute(f"SELECT {name} FROM rows WHERE key = ?", [key]).fetchone()

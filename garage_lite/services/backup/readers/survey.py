@@ -25,12 +25,12 @@ from garage_lite.core.model.rowkeys import Table, bucket_of, table_of, timestamp
 from garage_lite.core.table.catalog_check import CatalogCheck
 from garage_lite.core.table.specs import SPECS
 from garage_lite.services.backup.contents import CATALOG_TABLES, TABLES, blobs_of
+from garage_lite.services.backup.readers.new_store import AffectedObjects
+from garage_lite.services.backup.readers.salvage import LostRows, readable_chunks
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.blobs import Blobs
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.tables import Row, read_manifest
-from garage_lite.services.backup.restore.report import RestoreReport
-from garage_lite.services.backup.restore.salvage import LostRows, readable_chunks
 
 _FIRST: Final = (*CATALOG_TABLES, Table.OBJECT, Table.UPLOAD, Table.PART, Table.PART_LIST)
 RESTORE_ORDER: Final = (*_FIRST, *(table for table in TABLES if table not in _FIRST))
@@ -41,6 +41,8 @@ _BY_ID: Final = (Table.INLINE, Table.PART, Table.PAGE, Table.PART_LIST)
 
 @dataclass(slots=True)
 class Survey:
+    is_conclusive: bool = True
+    """Whether missing files and damaged metadata show here, and not only in a full check."""
     lost: list[LostRows] = field(default_factory=list)
     absent: int = 0
     """The blobs that no file lists, except those that the node had lost or had not sent."""
@@ -121,7 +123,7 @@ async def survey(blobs: Blobs, generation: Generation) -> Survey:
 class RowSelection:
     """Selects rows, which must come in RESTORE_ORDER, and names the objects that are affected."""
 
-    def __init__(self, blobs: Blobs, found: Survey, report: RestoreReport) -> None:
+    def __init__(self, blobs: Blobs, found: Survey, report: AffectedObjects) -> None:
         self._scratch, self._db = blobs.scratch, blobs.scratch.db
         self._found, self._report = found, report
         self._lost = [each for each in found.lost if table_of(each.first) == Table.OBJECT]
