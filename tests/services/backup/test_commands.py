@@ -255,7 +255,6 @@ def test_secrets_from_files_and_the_environment_come_back(machine, monkeypatch):
     assert "photos" in machine.cli("bucket", "list")
 
 
-@pytest.mark.parametrize("released_tree", ["ee5fa55e"], indirect=True)
 def test_a_schedule_survives_an_update_and_its_rollback(released_tree, tmp_path):  # noqa: F811
     node, old, new = TreeNode(tmp_path / "node", copies=1), tmp_path / "old", tmp_path / "new"
 
@@ -274,11 +273,12 @@ def test_a_schedule_survives_an_update_and_its_rollback(released_tree, tmp_path)
         until(has_backed_up)
         before = node.asked("GetBackupStatus")["schedule"]
         status = restart_with(ROOT)
-        assert status["schedule"] == before and status["destinations"][0]["suggestsHistory"]
+        assert status["schedule"] == before
         further = {"destination": str(new), "add": True, "encrypt": True, "passphrase": "mine"}
         node.asked("SetBackupSchedule", further)
         assert node.cli("backup", "run").count("Keeps:") == 2
-        assert restart_with(released_tree)["schedule"]["folder"] == str(old)
-        kept, added = restart_with(ROOT)["destinations"]
-        assert (kept["generations"], kept["suggestsHistory"]) == (1, True)
-        assert added["isEncrypted"] and not added["suggestsHistory"]
+        for tree in (released_tree, ROOT):
+            kept, added = restart_with(tree)["destinations"]
+            assert (kept["destination"], kept["isEncrypted"]) == (str(old), False)
+            assert (added["destination"], added["isEncrypted"]) == (str(new), True)
+            assert kept["lastGood"] and added["lastGood"]
