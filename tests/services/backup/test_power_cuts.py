@@ -2,25 +2,22 @@
 
 import asyncio
 import contextlib
-import json
 import os
-import zlib
-from dataclasses import asdict
 
 import pytest
-from blake3 import blake3
 
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.health.backups import SECRETS_NAME, ScheduleOptions
 from garage_lite.node import RESTORE_MARKER
 from garage_lite.services.backup.create import run as create
-from garage_lite.services.backup.generations import reader_of, set_retention
+from garage_lite.services.backup.generations import set_retention
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.opening.connect import open_repository
 from garage_lite.services.backup.repository import keys, pack, prune
 from garage_lite.services.backup.repository.backend import KEY_FILE, BackupFailed, WrongPassphrase
 from garage_lite.services.backup.repository.retention import ONLY_THE_LAST, Retention
-from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksum_line, parse_root
+from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, parse_root
+from tests.services.backup.format1_folder import with_folder_of_format_1
 from tests.services.backup.packs import commit_once, fewest_metadata_copies
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost, content
 from tests.sim.harness.files import SimFiles
@@ -217,51 +214,9 @@ def test_a_cut_change_of_the_passphrase_leaves_a_backup_that_the_node_and_the_ow
     assert all(each in outcomes for each in ([ENCRYPTED], [ENCRYPTED, changed], [changed]))
 
 
-async def with_folder_of_a_release():
-    """Return a stopped node that holds NEW, and has OLD in a folder of format 1."""
-    host, model = SimHost(), Location("/usb/model")
-    async with host.running() as node:
-        await node.put(**OLD)
-        created = await node.back_up(path=model)
-    async with open_repository(host, model) as repository:
-        settings = await reader_of(repository, created.generation).settings()
-    for path in host.contents(model.address):
-        host.files.remove(path)
-
-    def piece(directory, data):
-        name, stored = blake3(data).hexdigest(), b"\0" + data
-        path = f"{FOLDER}/{directory.format(name[:2])}/{name}"
-        host.write(path, zlib.crc32(stored).to_bytes(4, "little") + stored)
-        return name
-
-    blocks = sorted(piece("blocks/{}", OLD[key]) for key in ("kept", "replaced"))
-    size = (BLOCK_BYTES + 5).to_bytes(4, "little")
-    generation = {
-        **asdict(created.generation),
-        "settings": {**settings, "history": created.generation.history},
-        "block_list": [piece("metadata", b"".join(bytes.fromhex(b) + size for b in blocks))],
-        "metadata": {
-            name: [piece("metadata", data)] if data else []
-            for path, data in host.contents("/node/meta/metalog").items()
-            if (name := path.rpartition("/")[2]).startswith(("log-", "segment-", "sequence-"))
-            or name == "manifest"
-        },
-    }
-    header = "garage-lite backup\nformat 1\nnode {}\nstore {}\n".format(*created.root.owner)
-    body = json.dumps([generation]).encode() + b"\n"
-    for name in (ROOT, ROOT_COPY):
-        host.write(
-            f"{FOLDER}/{name}", header.encode() + checksum_line(header.encode(), body) + body
-        )
-    async with host.running() as node:
-        await node.put(**NEW)
-        await asyncio.sleep(700)
-    return host
-
-
 def test_a_cut_conversion_leaves_the_state_of_the_release_or_the_new_one(monkeypatch):
     async def prepare():
-        return await after_a_run(await with_folder_of_a_release(), PLAIN)
+        return await after_a_run(await with_folder_of_format_1(OLD, NEW), PLAIN)
 
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, BLOCK_BYTES)
     check_every_cut(run(prepare()), PLAIN, [OLD], [NEW])

@@ -234,7 +234,7 @@ def _refusing_older_node() -> Iterator[None]:
     try:
         yield
     except BackupFailed as error:
-        if getattr(error.__cause__, "code", None) != InvalidArgument.__name__:
+        if getattr(error.__cause__, "code", None) != InvalidArgument.code:
             raise
         raise BackupFailed(
             "The node is older than this command: update it and restart it. To back it up first,"

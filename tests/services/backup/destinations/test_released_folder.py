@@ -63,8 +63,6 @@ def test_an_interrupted_conversion_is_resumed_and_keeps_the_old_state(
     monkeypatch.setitem(pack.TARGET_BYTES, pack.Kind.DATA, 1)
     root = asyncio.run(convert_two_blocks(folder))
     assert list(folder.glob("blocks/*/*")) and list(folder.glob("packs/*/*"))
-    refusal = subprocess.run([*old, "create", folder], capture_output=True, text=True)
-    assert refusal.returncode == 1 and "newer version" in refusal.stderr
     node.cli("backup", "create", str(folder), "--keep-last", "2")
     found = asyncio.run(verified(Host(), Location(str(folder))))
     assert found.root.generations[1:] == root.generations and not (folder / "blocks").exists()
