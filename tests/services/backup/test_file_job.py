@@ -189,7 +189,8 @@ async def test_the_status_has_a_paused_restore_after_a_restart(monkeypatch):
             bucket_jobs=SimpleNamespace(loaded=jobs),
         )
         state = dict.fromkeys(("lastGood", "lastError", "progress", "isOverdue"))
-        rows = dict(_state_rows(state, operations._restore(context, FRIEND), None))
+        destination = {"state": "idle", "pausedAt": None, "waiting": None}
+        rows = dict(_state_rows(state, destination | operations._restore(context, FRIEND), None))
         assert rows["File restore:"].startswith("Paused: 33% (")
         assert operations._restore(context, FOLDER)["restoreProgress"] is None
 

@@ -128,7 +128,8 @@ async def test_a_slow_transfer_is_not_stalled_and_puts_off_no_alert_until_it_arr
 
 def rows(**state):
     empty = {"lastGood": None, "lastError": None, "progress": None, "isOverdue": False}
-    return dict(_state_rows(empty | state, state, None)[2:])
+    destination = {"pausedAt": None, "restoreProgress": None} | state
+    return dict(_state_rows(empty | state, destination, None)[2:])
 
 
 def test_only_a_job_that_something_keeps_from_starting_is_said_to_wait():
