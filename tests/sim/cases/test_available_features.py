@@ -4,9 +4,22 @@ import asyncio
 
 import pytest
 
+from garage_lite.config import from_table
+from garage_lite.config.secret_files import GlobalFlags
+from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ObjectLocked
+from garage_lite.core.limits import MIB
+from garage_lite.core.net.mesh.local_node import MeshSettings
+from garage_lite.core.net.mesh.mesh import Mesh
+from garage_lite.core.net.rpc.identity import key_from_seed
+from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.store.accounts import Accounts
-from tests.sim.cases.scripted import BUCKET, at, run_on
+from garage_lite.node import Platform, running_node
+from garage_lite.system import SystemClock, SystemEntropy
+from tests.core.net.mesh.mesh_world import SECRET
+from tests.core.net.unchecked_cluster import unchecked_cluster
+from tests.sim.cases.scripted import at, run_on
+from tests.support.node_settings import settings
 from tests.support.objects import get, put
 
 
@@ -16,7 +29,8 @@ def accounts_of(node):
 
 async def use_features(node):
     """Return the id of a version under a legal hold."""
-    encrypted = await put(node, BUCKET, "secret", b"text", sse_s3=True)
+    await node.buckets.create(global_alias="plain")
+    encrypted = await put(node, "plain", "secret", b"text", sse_s3=True)
     assert encrypted.meta.encryption is not None
     await accounts_of(node).create("ann")
     await node.buckets.create(global_alias="locked", object_lock=True)
@@ -27,7 +41,7 @@ async def use_features(node):
 
 
 async def check_features(node, version_id):
-    assert await get(node, BUCKET, "secret") == b"text"
+    assert await get(node, "plain", "secret") == b"text"
     assert accounts_of(node).find("ann").name == "ann"
     bucket = await node.catalog.find("locked")
     with pytest.raises(ObjectLocked):
@@ -46,15 +60,15 @@ def test_a_new_node_has_every_feature_although_it_has_never_met_a_node_that_is_o
     run_on(test)
 
 
-@pytest.mark.parametrize("through", [0, 2], ids=["another node", "the node on trial"])
-def test_every_feature_is_available_while_an_update_is_on_trial(through):
-    async def test(cluster):
-        updated = cluster.nodes[2]
-        await updated.stop()
-        updated.is_on_trial = True
-        await updated.start()
-        await asyncio.sleep(30)
-        version_id = await at(cluster, through, use_features)
-        await at(cluster, 1, check_features, version_id)
-
-    run_on(test)
+async def test_every_feature_is_available_while_an_update_is_on_trial(tmp_path):
+    """The node has a real mesh, because a trial is one of the facts that the mesh publishes."""
+    clock, entropy = SystemClock(), SystemEntropy()
+    config = from_table(settings(tmp_path), None, GlobalFlags())
+    key, endpoints = key_from_seed(b"k" * 32), Endpoints()
+    mesh = Mesh(MeshSettings(SECRET, None), key, endpoints, clock, entropy)
+    cluster = unchecked_cluster(key.node, endpoints, mesh)
+    platform = Platform(LocalFiles(), clock, entropy, cluster=cluster, update_final=asyncio.Event())
+    platform.files.make_directory(config.metadata_dir)
+    async with running_node(config, key, platform, log_file_bytes=MIB) as node:
+        assert node.is_on_trial(key.node)
+        await check_features(node, await use_features(node))
