@@ -41,9 +41,7 @@ def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, tmp_
     path, publisher.write_program = ["90.2", "90.4", "90.5", "90.6"], write_program
     (tmp_path / "node").mkdir()
     node, offline = Box(tmp_path / "node"), f"--offline-key={publisher.key('offline')}"
-    public = [
-        publisher.key(name).with_suffix(".key.pub").read_text().strip() for name in publisher.keys
-    ]
+    public = [publisher.key(n).with_suffix(".key.pub").read_text().strip() for n in publisher.keys]
     with serving_releases() as server:
         previous, tree = (
             version_of(PREVIOUS_RELEASE),
@@ -85,9 +83,7 @@ def test_the_released_node_finds_its_way_to_the_newest(publisher, tmp_path, tmp_
             node.stop()
             (first,) = publisher.published.glob("garage-lite-90.2-*[0-9f]")
             node.install(first)
-            assert (
-                "Version 90.4 comes first" in (done := node.update(str(publisher.published))).text
-            )
-            assert done.status == 0, done.text
+            done = node.update(str(publisher.published))
+            assert done.status == 0 and "Version 90.4 comes first" in done.text, done.text
         finally:
             node.kill()
