@@ -27,6 +27,7 @@ from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
 from garage_lite.core.net.rpc.identity import SECRET_NAME, load_or_create_node_key
 from garage_lite.core.net.rpc.peers import Endpoints
+from garage_lite.core.net.rpc.session import JSON_API, operations_handler
 from garage_lite.core.store.copy import CopyRequest, CopySource
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.multipart.complete import CompletedPart, CompleteRequest
@@ -40,6 +41,7 @@ from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
+from garage_lite.web.admin.operations import bound_operations
 from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
@@ -117,6 +119,7 @@ class Machine(SimNode):
             self.admin = replace(admin_context(node, _NO_MESH), mesh=None)
             self.admin.services.add(BACKUPS, self.backups)
             self.admin.services.add(BACKUP_SCHEDULES, self.backups)
+            endpoints.serve(JSON_API, operations_handler(bound_operations(self.admin)))
             node.workers.check_after_start()
             monitor = HealthMonitor(self.admin)
             async with in_background(monitor.run()), in_background(self.backups.run_schedule()):
