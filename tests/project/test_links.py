@@ -26,6 +26,7 @@ NAMED_IN_MESSAGES = {
     '"A node is gone for good" in the recovery guide': "recovery#a-node-is-gone-for-good",
     '"A node is gone for good" in the manual\'s recovery guide': "recovery#a-node-is-gone-for-good",
     '"If a removed node returns" in the recovery guide': "recovery#if-a-removed-node-returns",
+    '"If a node is too old" in the manual\'s page on updating': "updating#if-a-node-is-too-old",
     "see the recovery guide": "recovery#a-layout-change-waits-for-a-node",
 }
 """How messages name a part of the manual in words, and its address."""

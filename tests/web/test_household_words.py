@@ -64,6 +64,7 @@ ALLOWED_PARTS = {
     "the way to the page Nodes": r"(>|under|sous) (Nodes|Nœuds)",
     "a button of the page Nodes": r"Invite a node|Inviter un nœud",
     "a heading of the recovery guide": r"A node is gone for good|If a removed node returns",
+    "a heading of the page on updating": r"If a node is too old",
 }
 
 

@@ -20,10 +20,11 @@ from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import NodeError
 from garage_lite.core.lsm.manifest import FORMAT
+from garage_lite.core.text.coded import coded
 
 log = logging.getLogger(__name__)
 
-_ON_TRIAL: Final = "the update is still on trial"
+_ON_TRIAL: Final = coded("disk.on_trial", "the update is still on trial")
 
 
 async def raise_format(

@@ -211,8 +211,10 @@ class BlockDirectory:
     def format_error(self) -> DiskUnavailable:
         path, why = self.path, self.format_obstacle
         if why is None:  # Its disk has returned since the last attempt.
-            return DiskUnavailable(f"{path} takes no data until the data format has been raised")
-        return DiskUnavailable(f"{path} takes no data until the data format has been raised: {why}")
+            text = "{path} takes no data until the data format has been raised"
+            return DiskUnavailable(coded("disk.format_not_raised", text, path=path))
+        text = "{path} takes no data until the data format has been raised: {why}"
+        return DiskUnavailable(coded("disk.format_obstacle", text, path=path, why=why))
 
     def check_format(self) -> None:
         """Raise DiskUnavailable unless the formats allow pack files here."""

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
+from garage_lite.core.text.coded import coded
 from garage_lite.services.backup.host import InThread, import_in_thread, threads
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.opening.format1 import (
@@ -117,10 +118,14 @@ class Format1Reader:
             stack.callback(remove_snapshot, host.files, directory)
             await extract_metadata(self._repository, self._generation, host.files, directory)
         except OSError as error:
-            raise BackupFailed(
-                f"This generation has backup format 1. Reading it needs a copy of its metadata in"
-                f" {parent}, which failed: {error.strerror}. Set TMPDIR to another folder."
-            ) from error
+            text = (
+                "This generation has backup format 1. Reading it needs a copy of its metadata in"
+                " {path}, which failed: {reason}. Set TMPDIR to another folder."
+            )
+            message = coded(
+                "backup.format1_needs_space", text, path=parent, reason=str(error.strerror)
+            )
+            raise BackupFailed(message) from error
         return directory
 
     async def survey(self) -> Survey:
