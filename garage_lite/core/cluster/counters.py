@@ -2,7 +2,7 @@
 
 Every replica gets one request for all the buckets that it stores, and the read ends when each set
 of replicas has a quorum. A node that is down, hung or recovering therefore costs no time. The
-request is a plain GET of rows, which every release serves.
+request is a plain GET of rows.
 """
 
 from __future__ import annotations

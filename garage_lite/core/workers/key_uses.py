@@ -89,7 +89,7 @@ class KeyUses:
     async def in_cluster(
         self, cluster: Cluster, own: NodeId, nodes: list[NodeId], key_id: str, now_us: int
     ) -> ClusterUse:
-        """Ask those of `nodes` that are connected. An older release does not answer."""
+        """Ask those of `nodes` that are connected."""
         answers: dict[NodeId, Use | None] = {}
 
         async def ask(node: NodeId) -> None:

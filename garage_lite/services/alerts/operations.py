@@ -165,8 +165,8 @@ def heartbeat_url(context: AdminContext) -> str | None:
 
 
 def heartbeat_sender(context: AdminContext) -> NodeId:
-    """Return the node on which the heartbeat was set, because its release knows heartbeats and its
-    network was tested. If it has no role, the node with the lowest id takes over."""
+    """Return the node on which the heartbeat was set, because its network was tested. If it has no
+    role, the node with the lowest id takes over."""
     stored = (context.catalog.setting(ALERTS) or {}).get("heartbeat") or {}
     nodes = sorted(context.layout.history.current.roles) or [context.facts.node]
     return next((node for node in nodes if node.hex() == stored.get("node")), nodes[0])

@@ -102,8 +102,8 @@ def as_released(attributes: Attributes) -> Attributes:
 def ignores_removal(attributes: Attributes) -> bool:
     """Return whether the version has ever had a lock, and no removal was checked against it.
 
-    An unchecked removal can only be a failed one from before the lock, brought back by a node of a
-    release up to 0.4.0 that left the layout, or one by a release without Object Lock.
+    An unchecked removal can only be in rows that a release up to 0.4.0 stored: a failed one from
+    before the lock, or one by a node without Object Lock.
     """
     names = attributes.entries
     return RELEASED not in names and (RETENTION in names or LEGAL_HOLD in names)

@@ -173,7 +173,7 @@ def _decode(row: bytes) -> set[_Former]:
 
 
 def _read_pairs(value: Any) -> set[_Former]:
-    """Return the valid entries of a list that any release of a peer may have sent."""
+    """Return the valid entries of a list that a peer has sent."""
     found = set()
     for each in value if isinstance(value, list | tuple) else ():
         match each:

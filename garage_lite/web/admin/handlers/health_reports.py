@@ -1,7 +1,7 @@
 """Each node's report of its own health, and the state of the cluster that follows from them.
 
 The event logs are up to half a minute old, so the nodes are asked directly. The event log stands in
-for a node that is down or runs a release without GetNodeHealth.
+for a node that is down or does not answer.
 """
 
 from __future__ import annotations

@@ -2,13 +2,11 @@
 
     console.json   mode 0600: {"password": "$argon2id$...", "sessions": [...], "secondFactor",
                    "remembered": [the ids of the remembered sessions in both files]}
-    sessions.json  mode 0600: the sessions of named accounts, which a release without accounts
-                   must not take for the administrator's
+    sessions.json  mode 0600: the sessions of named accounts
     setup-code     mode 0600: the code needed to set a password; exists while there is none
     reset-admin    written by `garage-lite reset-admin`: a new code; invalidates the password
 
-Every change is durable before the response is sent. A release that does not know "remembered" takes
-those sessions for ordinary ones, so it can still end them.
+Every change is durable before the response is sent.
 """
 
 from __future__ import annotations

@@ -167,7 +167,7 @@ class Sessions:
         return sorted(alive, key=lambda each: each.idle_s(now_s, uptime_s))
 
     def as_json(self, *, named: bool = False) -> list[dict[str, Any]]:
-        """Return the sessions of the named accounts, or the others, as every release reads them."""
+        """Return the sessions of the named accounts, or the others, in their stored form."""
         return [pack(each) for each in self._sessions.values() if bool(each.account) == named]
 
     def remembered_ids(self) -> list[str]:
