@@ -101,6 +101,7 @@ def test_the_whole_grammar_is_known() -> None:
     ours = {"appliance", "caretaker", "completion-words", "doctor", "events", "reset-admin"}
     ours |= {"quick-start", "node acknowledge-undervoltage"}
     ours |= {f"node {w}" for w in ("membership", "go-on-alone", "join-again", "delete-set-aside")}
+    ours.add("node give-up-copy")
     ours |= {f"disk {w}" for w in ("acknowledge", "cancel", "list", "remove", "replace", "status")}
     ours |= {"export", "import", "import-status", "setup-code", "troubles", "update"}
     assert {" ".join(path) for path in COMMANDS} == wanted | ours

@@ -114,7 +114,7 @@ KNOWN_FAULTS: Final = (
         "Who receives a block checks its name before it is stored.",
         (
             f"{CLUSTER}/block/test_replication.py::test_a_block_that_differs_from_its_announcement_is_not_stored",
-            f"{DISK}/block/test_files.py::test_content_that_is_not_the_blocks_is_not_stored",
+            f"{DISK}/pack/test_writes.py::test_what_comes_from_elsewhere_and_is_another_block_is_not_stored",
         ),
     ),
     Promise(

@@ -29,7 +29,7 @@ class Mesh:
     published_addresses = peers = skews_us = tuple
     relayed_pairs = dict
     bound = None
-    warnings = SimpleNamespace(alarms={}, has_duplicate_id=bool)
+    warnings = SimpleNamespace(alarms={}, has_duplicate_id=bool, too_old=dict)
 
     def __init__(self):
         self.admission, self.members = self, Members()

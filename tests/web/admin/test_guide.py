@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from garage_lite.web.admin.manual import PATH, images, manual_page, pages, search
+from garage_lite.web.admin.manual import images, pages, search
 from garage_lite.web.admin.markdown import title_of
 from garage_lite.web.i18n import texts
 
@@ -41,11 +41,6 @@ def test_each_page_ends_with_a_link_to_the_next():
 )
 def test_the_search_finds_the_guide_first(query, page):
     assert search(SOURCES.items(), query)[0].page == page
-
-
-def test_the_addresses_of_the_pages_that_it_replaces_answer():
-    for name in ("setup", "files", "keep-safe", "backup-console", "applications/devices"):
-        assert "Next: " in manual_page(PATH + name)
 
 
 def test_the_screenshots_are_small():

@@ -111,7 +111,8 @@ async def test_another_node_does_what_it_is_asked(lone: Lone) -> None:
         async def answer(payload: Any) -> Any:
             name, parameters, _ = payload
             assert (name, parameters["node"]) == ("GetNodeInfo", "self")
-            return {"success": {b.id.hex(): {"hostname": "cellar"}}, "error": {}}
+            result = {"success": {b.id.hex(): {"hostname": "cellar"}}, "error": {}}
+            return {"result": result, "codes": {}}
 
         async def echo(request: Any) -> Any:
             return await answer(request.payload)

@@ -23,7 +23,7 @@ async def survivor(lone, *relayed):
         peers=list,
         skews_us=list,
         facts_of=lambda node: {},
-        warnings=SimpleNamespace(alarms={}, has_duplicate_id=bool),
+        warnings=SimpleNamespace(alarms={}, has_duplicate_id=bool, too_old=dict),
     )
     started_us = lone.context.clock.monotonic_us() - 3600 * 10**6
     return replace(lone, context=replace(lone.context, mesh=mesh, started_us=started_us))

@@ -22,14 +22,14 @@ from garage_lite.web.admin.protocol.errors import as_admin_error
 from garage_lite.web.console.objects.request import object_handler
 from garage_lite.web.i18n import translate
 
-FROM_A_RELEASE = "storage limit reached: node attic may store at most 2 GB"
+AT_LIMIT = with_code("node attic may store at most 2 GB", STORAGE_LIMIT_REACHED)
 
 
 @pytest.mark.parametrize(
     ("failure", "cause"),
     [
         (NotConnected(), "nodes_offline"),
-        (PeerFailed("DiskFull", FROM_A_RELEASE, 503), "storage_limit"),
+        (PeerFailed("DiskFull", AT_LIMIT, 503), "storage_limit"),
         (PeerFailed("DiskFull", "disk full", 503), None),
         (Unavailable("Its disk is not connected."), None),
     ],
