@@ -244,3 +244,17 @@ def test_a_box_that_reported_its_handover_without_a_copy_takes_one_at_the_end():
         assert await set_aside_files(old, run.bucket) == MANY
 
     play_with_owner(drive)
+
+
+def test_a_box_that_has_retired_no_longer_waits():
+    """It can wait for a newer layout version while an earlier one retires it."""
+
+    async def drive(run, operator):
+        old = run.cluster.nodes[0]
+        await retire_without_room(run, operator)
+        old.running.layout.before_last_handover = AsyncMock()
+        await fast_forward(900)
+        assert history(old).floor == 2
+        assert WAITS not in await troubles(operator, 0)
+
+    play_with_owner(drive)
