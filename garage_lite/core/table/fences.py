@@ -58,6 +58,15 @@ def fence_against(row: Update, get: Get) -> PendingState | UploadState | None:
     return None
 
 
+def fence_row(version_row: Update) -> bytes:
+    """Return the key of the row that can hold a fence against a version with blocks or parts."""
+    bucket = bucket_of(version_row.key)
+    version = ObjectVersion.decode(timestamp_of(version_row.key), version_row.value)
+    if version.kind is VersionKind.BLOCKS:
+        return pending_row(bucket, DataId(version.id))
+    return upload_row(bucket, object_name_of(version_row.key), version.id)
+
+
 def fence_error(fence: PendingState | UploadState) -> Fenced:
     """Return the error for a write that conflicts with `fence`.
 

@@ -66,7 +66,7 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.cas import rows_of_name, undecided_rows, updated_rows
-from garage_lite.core.table.fences import fence_against, fence_error
+from garage_lite.core.table.fences import fence_against, fence_error, fence_row
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind, check_all
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Change, Removal, Update, is_local
@@ -295,6 +295,26 @@ class PaxosAcceptorService:
         def guard() -> None:
             before = self.state(register)
             changes.extend(_acceptor_changes(register, before, before.join(theirs)))
+
+        await self._apply(register, changes, guard)
+
+    async def accept_while_recovering(self, register: bytes, request: Accept) -> None:
+        """Accept a proposal to break a tie, and drop this replica's fence against it.
+
+        The fence would make this replica reject the proposal later. REMOVED is kept, and still
+        voids it. Raises StorageFailed or DiskFull.
+        """
+        changes: list[Change] = []
+        own_row = Update(*request.proposal.rows[0])
+
+        def guard() -> None:
+            before = self.state(register)
+            after = before.accept(request.ballot, request.proposal, request.notes)
+            if after is None:
+                return  # A later ballot has been learned here.
+            changes.extend(_acceptor_changes(register, before, after))
+            if fence_against(own_row, self._replica.latest.get) in _FENCED:
+                changes.append(Removal(fence_row(own_row)))
 
         await self._apply(register, changes, guard)
 

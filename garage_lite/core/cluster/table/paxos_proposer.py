@@ -55,6 +55,7 @@ from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.cas import ALIAS_RULES, VERSION_RULES, current_row
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import is_catalog
+from garage_lite.core.wire.mux import PeerFailed
 
 _ROW_BYTES: Final = 64
 
@@ -152,6 +153,25 @@ class Proposer:
         return send
 
     async def accept(self, request: Accept) -> Accepted | Nack:
+        size = _size(request.proposal.rows) + _size(request.carry)
+        outcome = await self._broadcast(self._accept_sender(request), size)
+        return Accepted() if outcome.verdict() is QuorumResult.DONE else self._refused(outcome)
+
+    async def accept_unless_fenced(self, node: NodeId, request: Accept) -> bool:
+        """Send an accept to a single peer. Return True if it accepts, or answers Fenced.
+
+        Return False if it has promised a higher ballot. Raises RPC errors, such as for GivenUp.
+        """
+        try:
+            return await self._accept_sender(request)(node) is None
+        except PeerFailed as error:
+            if error.code != Fenced.code:
+                raise
+            return True
+
+    def _accept_sender(
+        self, request: Accept
+    ) -> Callable[[NodeId], Coroutine[Any, Any, Ballot | None]]:
         notes = list(request.notes.items())
         proposal = pack_proposal(request.proposal)
         payload = [
@@ -165,8 +185,7 @@ class Proposer:
             refused = await self._call(node, ACCEPT, payload)
             return read_ballot(refused) if refused else None
 
-        outcome = await self._broadcast(send, _size(proposal[1]) + _size(request.carry))
-        return Accepted() if outcome.verdict() is QuorumResult.DONE else self._refused(outcome)
+        return send
 
     async def learn(self, chosen: Chosen) -> None:
         payload = [self._register, pack_chosen(chosen)]

@@ -11,11 +11,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from typing import Final, TypeVar
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
+from garage_lite.core.cluster.table.messages import read_preconditions
 from garage_lite.core.cluster.table.paxos_acceptor import (
     BATCH_REGISTERS,
     LEFT,
@@ -47,17 +49,21 @@ from garage_lite.core.paxos import (
     Prepare,
     Prepared,
     Steps,
+    combine_promises,
     decide_steps,
+    recovery_accept,
     settle_steps,
 )
 from garage_lite.core.ports import Entropy
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.preconditions import Precondition
+from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import View
-from garage_lite.core.tasks import TaskSet
+from garage_lite.core.tasks import TaskSet, gather_or_cancel
 
 DECIDE_SECONDS: Final = 20.0
 """Deadline for an operation that keeps being preempted or finds no quorum."""
+_TIE_TRIES_MAX: Final = 8
+"""The other replicas keep trying to settle a tied register, so they often preempt a ballot."""
 _PAUSE_SECONDS_MIN: Final = 0.005
 _PAUSE_SECONDS_MAX: Final = 2.0
 
@@ -195,8 +201,8 @@ class PaxosRegisters:
         """Recover a partition's Paxos state from `node`, for a replica that lost its own.
 
         Every register that is undecided on `node` is resolved. If the other replicas that are not
-        `gone` are too few for that, this replica copies the state of `node` instead. It then
-        rejects all ballots up to the present.
+        `gone` are too few for that, this replica copies the state of `node` instead. If they
+        are tied, it accepts the proposal. It then rejects all ballots up to the present.
 
         The replica may act as an acceptor again after recovering from enough replicas to intersect
         every quorum. Raises the errors of `settle`, and RPC errors.
@@ -205,7 +211,7 @@ class PaxosRegisters:
             if self._needs_all(register, gone):
                 await self._take_over(node, register)
             else:
-                await self.settle(register)
+                await self._settle_or_break_tie(register)
         ballot = Ballot(await self._stamp(0), self._cluster.node)
         await self._service.raise_promise_floor(partition, ballot)
 
@@ -224,6 +230,67 @@ class PaxosRegisters:
             if isinstance(promised, Ballot):
                 raise Unavailable("too many concurrent changes; try again")
             await self._service.take_over(register, ballot, promised.promise)
+
+    async def _settle_or_break_tie(self, register: bytes) -> None:
+        loop = asyncio.get_running_loop()
+        until = loop.time() + DECIDE_SECONDS
+        try:
+            await self.settle(register)
+        except Unavailable:
+            if loop.time() < until:
+                raise
+            async with self._locked(register):
+                attempt = partial(self._break_tie, register)
+                for _ in range(_TIE_TRIES_MAX):
+                    if await retry_on_new_layout(attempt, self._pull_layout):
+                        return
+            raise
+
+    async def _break_tie(self, register: bytes) -> bool:
+        """Accept, as a recovering replica, a proposal that the others have accepted or fenced.
+
+        Only this replica's vote can decide it, and that vote may be lost. If it was an accept, the
+        write may have been acknowledged, so the proposal must win. If it was a fence, the data may
+        have been deleted, but only after REMOVED was written. The proposal may therefore win if no
+        replica has REMOVED, and none is about to:
+
+        - Every other replica of every active layout version must answer, none with GivenUp.
+        - This replica has voted for no fence since it began to recover, at least DECIDE_SECONDS
+          ago. The REMOVED that follows an earlier vote has had that time to arrive.
+        - The proposal's other preconditions must hold on all of them. A replaced part may have been
+          deleted, and a bucket may have been found empty. Such a tie is not broken.
+
+        The proposal is chosen in the usual way after the recovery. Return False if another
+        ballot preempted this one. Raises Unavailable and RPC errors.
+        """
+        with self._layout.writing() as lookup:
+            proposer = Proposer(self._cluster, self._calls, self._service, lookup, register)
+            others = {node for one in proposer.sets() for node in one.nodes} - {self._cluster.node}
+            proposer.extra_acceptors, proposer.is_settling = frozenset(others), True
+            ballot = Ballot(await self._stamp(0), self._cluster.node)
+            response = await proposer.prepare(Prepare(ballot, None))
+            if isinstance(response, Nack):
+                if proposer.last_error is not None:
+                    raise proposer.last_error
+                return False
+            rules = rules_of(register)
+            known = combine_promises(response.promises, rules.merge)
+            if known.undecided is None or not known.undecided.rows:
+                raise Unavailable("no proposal is tied; try again")
+            # An acceptor answers Fenced for a proposal's failed precondition too. Sent as checks,
+            # they fail with their own errors. UPLOAD_OPEN would fail for the fence itself.
+            conditions = read_preconditions([list(one) for one in known.undecided.conditions])
+            proposer.checks = [
+                check for check in conditions if check.kind is not PreconditionKind.UPLOAD_OPEN
+            ]
+            accept = recovery_accept(known, known.undecided, ballot, rules)
+            answers = await gather_or_cancel(
+                proposer.accept_unless_fenced(node, accept) for node in sorted(others)
+            )
+            if not all(answers):
+                return False
+            await self._service.accept_while_recovering(register, accept)
+            return True
 
     async def settle_all_undecided(self) -> None:
         """Resolve every register that is undecided here. Raises the same errors as `settle`.
