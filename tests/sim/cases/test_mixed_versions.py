@@ -76,6 +76,7 @@ def test_a_node_that_sends_unknown_fields_is_understood(newer: int) -> None:
                 assert [await get(cluster, reader) for reader in range(3)] == [content] * 3
                 with pytest.raises(PreconditionFailed):
                     await put(cluster, number, b"not wanted", WriteCondition(if_none_match="*"))
+                await put(cluster, number, content, WriteCondition(if_match="*"))
         await asyncio.sleep(1.5 * ROUND_SECONDS)
 
     run_on(test)
