@@ -12,6 +12,7 @@ from tests.release.small_cluster import SmallCluster, troubles
 from tests.support.waiting import until
 
 REFUSAL = "runs a version before 0.6.0, and can't connect to newer nodes. Update it"
+OUTAGES_AT_ONCE = "from garage_lite.core.health import conditions; conditions.AWAY_SECONDS = 0"
 FILES = {"small": b"text", "large": bytes(range(256)) * 5000}
 
 
@@ -31,18 +32,19 @@ def test_an_old_node_is_told_what_to_do_and_keeps_its_data(release, tmp_path, tm
         blocks = old.stored_blocks()
         for node in (first, second):
             node.stop()
-            node.tree = ROOT
+            node.tree, node.preamble = ROOT, OUTAGES_AT_ONCE
         start_together([first, second])
         cluster.until(lambda: all(REFUSAL in node.log.read_text() for node in nodes))
         cluster.until(lambda: "node_too_old" in troubles(first))
+        cluster.until(lambda: first.connections() == 1)
         shown = run(first, "troubles").stdout
         assert old.id()[:16] in shown and "Settings > System" in shown
+        assert "offline" not in shown
         for caller, called in ((first, old), (old, first)):
             address = f"{called.id()}@{called.settings['public']}"
             (result,) = caller.asked("ConnectClusterNodes", [address])
             assert not result["success"] and REFUSAL in result["error"]
 
-        cluster.until(lambda: first.connections() == 1)
         home.put(first, {"later": b"while it was refused"})
         home.delete(first, ["small"])
         first.apply_layout(2, {**first.role("zone0"), "tags": ["changed"]})

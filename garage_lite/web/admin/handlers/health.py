@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
-from garage_lite.core.health.conditions import loss_condition
+from garage_lite.core.health.conditions import NODE_OFF, loss_condition
 from garage_lite.core.health.events import HealthEvent, Transition, newest_first, still_open
 from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.health.notices import Notice, NoticeKind
@@ -27,6 +27,7 @@ from garage_lite.web.admin.handlers.health_reports import (
     cluster_state,
     file_system_warnings,
 )
+from garage_lite.web.admin.handlers.old_nodes import too_old_ids
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -142,9 +143,14 @@ async def list_problems(
     found = safety(context, conditions, behind, fetching, receiving)
     now = situation(context, found)
     current = context.layout.history.current
+    too_old = too_old_ids(context)
     return {
         "safety": _safety_json(found),
-        "troubles": [_problem_json(*problem, now) for problem in state.problems],
+        "troubles": [
+            _problem_json(problem, since_ms, now)
+            for problem, since_ms in state.problems
+            if not (problem.kind is NODE_OFF and problem.node in too_old)
+        ],
         "notices": [_notice_json(each) for each in state.notices],
         "durability": durability_json(context, current),
         "onlyPaths": sorted(

@@ -41,6 +41,7 @@ from garage_lite.web.admin.handlers.durability import file_system_json
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import detail_json
 from garage_lite.web.admin.handlers.health_probes import display_name, observe
+from garage_lite.web.admin.handlers.old_nodes import too_old_ids
 from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES, AdminContext
 from garage_lite.web.admin.protocol.operation import reads
 
@@ -188,7 +189,8 @@ async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterSta
             ongoing.setdefault(key, _as_of_now(context, event.about))
 
     problems = _dated_problems(ongoing, seen, open_events, context.clock.now_ms())
-    pending = [] if is_excluded else _notices(context, seen, members, answers, ongoing)
+    unexplained = members - too_old_ids(context)
+    pending = [] if is_excluded else _notices(context, seen, unexplained, answers, ongoing)
     return ClusterState(problems, pending, answers.reports, answers.silent)
 
 

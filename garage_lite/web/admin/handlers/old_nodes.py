@@ -7,6 +7,8 @@ from typing import Final
 from garage_lite.core.health.conditions import NODE_OFF
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.health.remedies import RemedyAction
+from garage_lite.core.ids import NodeId
+from garage_lite.core.net.mesh.peer_warnings import OldPeer
 from garage_lite.core.wire.hello import PREVIOUS_VERSION
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -20,10 +22,18 @@ NODE_TOO_OLD: Final = ConditionKind(
 )
 
 
+def too_old_ids(context: AdminContext) -> set[str]:
+    """Return the hex ids of those nodes. They run, so nobody should be told to turn them on."""
+    return {node.hex() for node in _refused(context)}
+
+
+def _refused(context: AdminContext) -> dict[NodeId, OldPeer]:
+    return context.mesh.warnings.too_old() if context.mesh is not None else {}
+
+
 @finds(NODE_TOO_OLD)
 def _too_old(context: AdminContext, is_reported: bool) -> Details:
-    refused = context.mesh.warnings.too_old() if context.mesh is not None else {}
-    for node, peer in sorted(refused.items()):
+    for node, peer in sorted(_refused(context).items()):
         name = display_name(context, node) or peer.hostname
         yield {
             "subject": node.hex(),
