@@ -148,8 +148,9 @@ async def appends(world):
 
 
 async def deletes(world):
+    """In this order, the pack keeps enough records that compaction only punches holes in it."""
     async with world.running():
-        await world.put(*CONTENTS[:6])
+        await world.put_batch([CONTENTS[number] for number in (5, 4, 3, 0, 2, 1)])
         world.snapshot()
         await world.delete(CONTENTS[1], CONTENTS[2])
         await world.put(CONTENTS[1])
