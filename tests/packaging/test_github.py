@@ -107,7 +107,7 @@ class Owner:
         return json.loads(download(self.server.url + LIST).splitlines()[-1])
 
     def versions(self):
-        return [each["version"] for each in self.listed()["history"]][1:]
+        return [each["version"] for each in self.listed()["history"]]
 
     def require_whole(self):
         for line in download(self.server.url + "SHA256SUMS").decode().splitlines():
