@@ -21,6 +21,7 @@ TEXTS = [(HERE / f"session_{name}.txt").read_text() for name in ("fresh", "used"
 ELSEWHERE = {
     "doctor": "test_doctor.py, over stopped nodes",
     "server": "the node that all this runs against",
+    "node give-up-copy": "tests/cluster/test_retirement.py",
     "node join": "test_join.py, with two nodes",
     **dict.fromkeys(
         ("node membership", "node go-on-alone", "node join-again", "node delete-set-aside"),
