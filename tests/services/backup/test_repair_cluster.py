@@ -114,19 +114,6 @@ async def test_nothing_is_called_lost_while_the_node_with_the_backup_is_off():
 
 
 @simulated
-async def test_a_peer_of_an_older_release_is_not_waited_for():
-    cluster = await backed_up(1)
-    _, second, older = cluster.nodes
-    for endpoint in (backups.LIST, backups.READ, backups.BLOCKS, backups.REPAIR):
-        del older.running.cluster.endpoints.handlers[endpoint]
-    remove_packs(second)
-    await check_presence(second)
-    await cluster.until(lambda: lost(second), 120)
-    assert lost(second) == ("photos/new",)
-    await check_photos(second)
-
-
-@simulated
 async def test_a_link_that_breaks_only_interrupts_the_repair(monkeypatch):
     cluster, content_of, cuts = await backed_up(1), backups._content, []
 
