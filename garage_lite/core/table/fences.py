@@ -4,6 +4,10 @@ An abort has two steps, and the fence is the first. A replica that has the fence
 matching commit, whether it comes from a writer or from read repair. A replica that has the commit
 rejects the fence. At most one of the two can therefore reach a quorum, and a reader that finds the
 other on a few replicas can determine that it never will.
+
+The second step marks the data as removed. It has the same precondition as the fence, because a
+replica may have lost its disk in between, and the commit may then have won (see `_break_tie` in
+core/cluster/table/paxos_registers.py).
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ has accepted counts as present while its outcome is unknown, because it may alre
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -74,8 +74,7 @@ class PreconditionKind(IntEnum):
     `Precondition.value` is the attempt's id followed by one byte per phase. Fails with NoSuchBucket
     or OperationAborted."""
     VERSION_INCLUDED = 11
-    """Always holds, and makes an acceptor include this object row in its promise. A node that does
-    not know Object Lock rejects the request."""
+    """Always holds, and makes an acceptor include this object row in its promise."""
 
 
 _BUCKET_KINDS: Final = (PreconditionKind.BUCKET_EXISTS, PreconditionKind.NOT_IN_DELETION_PHASE)
@@ -197,16 +196,39 @@ def _upload_satisfies(check: Precondition, upload: Upload) -> bool:
 
 
 def _check_parts(check: Precondition, view: View) -> None:
+    if next(_replaced_parts(check, view), None) is not None:
+        raise OperationAborted
+
+
+def _replaced_parts(check: Precondition, view: View) -> Iterator[bytes]:
+    """Yield the identity of a part that NOT_REPLACED lists, once for each newer row of it."""
     ends = check.value
     listed = {
         ends[at : at + 2]: ends[at : at + _PART_BYTES] for at in range(0, len(ends), _PART_BYTES)
     }
+    for end, value in _part_rows(check, view):
+        # The newest row of a part number sorts first.
+        if value and end < listed.get(end[:2], b""):
+            yield listed[end[:2]]
+
+
+def _part_rows(check: Precondition, view: View) -> Iterator[tuple[bytes, bytes]]:
     for keys, values in view.scan(check.key, after_prefix(check.key)):
-        for key, value in zip(keys, values, strict=True):
-            end = part_identity_of(key)
-            # The newest row of a part number sorts first.
-            if value and end < listed.get(end[:2], b""):
-                raise OperationAborted
+        yield from zip(map(part_identity_of, keys), values, strict=True)
+
+
+def lists_removed_part(checks: Sequence[Precondition], view: View) -> bool:
+    """Return whether NOT_REPLACED lists a replaced part whose row is a tombstone.
+
+    That tombstone is written once a quorum excludes the completion, and before the part's data is
+    deleted. One replica that has it can therefore reject the completion for all.
+    """
+    for check in checks:
+        if check.kind is PreconditionKind.NOT_REPLACED:
+            replaced = set(_replaced_parts(check, view))
+            if any(not value and end in replaced for end, value in _part_rows(check, view)):
+                return True
+    return False
 
 
 _PART_BYTES: Final = 12

@@ -10,20 +10,31 @@ from typing import Any
 
 import pytest
 
+from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PaxosAcceptorService
 from garage_lite.core.cluster.table.paxos_proposer import Proposer
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.service import WriteFlags
-from garage_lite.core.errors import Recovering, Unavailable
+from garage_lite.core.errors import QuorumNotReached, Recovering, Unavailable
 from garage_lite.core.ids import DataId, VersionId
 from garage_lite.core.model.block_lists import Pending, PendingState
-from garage_lite.core.model.rowkeys import object_prefix, part_lists_prefix, pending_row, upload_row
+from garage_lite.core.model.rowkeys import (
+    Table,
+    after_prefix,
+    object_prefix,
+    part_lists_prefix,
+    pending_row,
+    table_of,
+    upload_row,
+)
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.multipart.complete import CompleteResult
 from garage_lite.core.store.objects.requests import WriteCondition
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
-from garage_lite.core.table.schema import Update
+from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.workers.table import cascade
 from garage_lite.core.workers.table.abandoned_writes import AbandonedWriteWorker
+from garage_lite.core.workers.table.cascade import CascadeAction
 from tests.sim.cases.multipart import KEY, begun, complete, part
 from tests.sim.cases.scripted import BUCKET, at, get, put, run_on
 from tests.sim.harness.cluster import Cluster
@@ -194,35 +205,114 @@ def test_the_tie_lasts_while_a_replica_is_down() -> None:
     run(test)
 
 
-def fail_settlements(monkeypatch: pytest.MonkeyPatch, after_seconds: float) -> None:
+def fail_settlements(monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(*_: object) -> None:
-        await asyncio.sleep(after_seconds)
+        await asyncio.sleep(30)
         raise Unavailable("no quorum")
 
     monkeypatch.setattr(PaxosRegisters, "settle", fail)
 
 
-def test_a_settlement_that_fails_early_breaks_no_tie(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The removal of the data could still be in flight."""
-
-    async def test(cluster: Cluster) -> None:
-        await tied_put(cluster)
-        fail_settlements(monkeypatch, after_seconds=1)
-        await recover(cluster)
-        await assert_keeps_waiting(cluster)
-
-    run(test)
-
-
 def test_a_removal_that_the_settlement_missed_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     async def test(cluster: Cluster) -> None:
         fence = await tied_put(cluster)
-        fail_settlements(monkeypatch, after_seconds=30)
+        fail_settlements(monkeypatch)
         await plant(cluster, FENCER, in_state(fence, PendingState.REMOVED))
         await recover(cluster)
         await assert_keeps_waiting(cluster)
 
     run(test)
+
+
+def delay_removals(monkeypatch: pytest.MonkeyPatch) -> tuple[list[Change], asyncio.Event]:
+    """Stall every coordinator before the second step of an abort. Return the rows that wait, and
+    the event that lets them go on."""
+    write, waiting, resumed = TableCoordinator.write, [], asyncio.Event()
+
+    def is_removal(row: Change) -> bool:
+        if table_of(row.key) == Table.PENDING:
+            return Pending.decode(row.value).state is PendingState.REMOVED
+        return table_of(row.key) == Table.PART and not row.value
+
+    async def write_late(tables: TableCoordinator, rows: Any, *more: Any, **options: Any) -> None:
+        if removals := list(filter(is_removal, rows)):
+            waiting.extend(removals)
+            await resumed.wait()
+        await write(tables, rows, *more, **options)
+
+    monkeypatch.setattr(TableCoordinator, "write", write_late)
+    return waiting, resumed
+
+
+async def resume_after_the_tie(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, resumed: asyncio.Event, is_chosen: bool
+) -> None:
+    """Recover, and resume the removals once the proposal is chosen, or just before that."""
+    accept = PaxosAcceptorService.accept_while_recovering
+
+    async def accept_after_removals(*arguments: Any) -> None:
+        resumed.set()
+        await asyncio.sleep(5)
+        await accept(*arguments)
+
+    if not is_chosen:
+        monkeypatch.setattr(PaxosAcceptorService, "accept_while_recovering", accept_after_removals)
+    await recover(cluster)
+    await assert_ends_with(cluster, NEW)
+    resumed.set()
+    await assert_ends_with(cluster, NEW)
+
+
+async def accepted_by_one(cluster: Cluster, write: Coroutine[Any, Any, Any]) -> asyncio.Future[Any]:
+    """Start a write whose accept reaches only the acceptor."""
+    lose_messages(cluster, FENCER, WIPED)
+    writing = asyncio.ensure_future(write)
+    registers = cluster.nodes[ACCEPTOR].running.tables.registers
+    await cluster.until(lambda: bool(registers.undecided_registers()))
+    cluster.isolate([ACCEPTOR])
+    return writing
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+@pytest.mark.parametrize("aborter", ["writer", "cascade", "abandoned writes"])
+def test_a_delayed_abort_deletes_no_data_of_the_winner(
+    monkeypatch: pytest.MonkeyPatch, aborter: str, is_chosen: bool
+) -> None:
+    """The wiped replica had voted for the fence."""
+
+    async def wait(*_: object) -> CascadeAction:
+        return CascadeAction.WAIT
+
+    async def test(cluster: Cluster) -> None:
+        waiting, resumed = delay_removals(monkeypatch)
+        if aborter != "cascade":
+            monkeypatch.setattr(cascade, "decide_fence", wait)
+        await put(cluster, FENCER, OLD)
+        await asyncio.sleep(2)
+        running = [
+            await accepted_by_one(cluster, put(cluster, WRITER, NEW, WriteCondition(if_match="*")))
+        ]
+        if aborter != "writer":
+            cluster.nodes[WRITER].kill(power=False)
+            await plant(cluster, FENCER, in_state(open_pending(cluster), PendingState.FENCED))
+        if aborter == "abandoned writes":
+            running.append(asyncio.ensure_future(retry_fence(cluster)))
+        await cluster.until(lambda: bool(waiting), PATIENCE_SECONDS)
+        cluster.nodes[WIPED].kill(power=False)
+        cluster.empty(WIPED)
+        cluster.network.heal()
+        await resume_after_the_tie(cluster, monkeypatch, resumed, is_chosen)
+        await asyncio.gather(*running, return_exceptions=True)
+
+    run(test)
+
+
+def open_pending(cluster: Cluster) -> Update:
+    start = bytes((Table.PENDING,))
+    batches = cluster.nodes[FENCER].running.tables.durable().scan(start, after_prefix(start))
+    rows = (Update(*row) for batch in batches for row in zip(*batch, strict=True))
+    (row,) = (one for one in rows if Pending.decode(one.value).state is PendingState.WRITING)
+    return row
 
 
 def test_a_removal_on_the_recovering_replica_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -244,7 +334,7 @@ def test_a_removal_on_the_recovering_replica_is_kept(monkeypatch: pytest.MonkeyP
 
 def test_a_preempted_ballot_breaks_no_tie(monkeypatch: pytest.MonkeyPatch) -> None:
     """A replica that rejects the ballot does not say whether it has removed the data."""
-    accept = Proposer.accept_unless_fenced
+    accept = Proposer.accept_despite_fence
 
     async def test(cluster: Cluster) -> None:
         async def accept_too_late(*arguments: Any) -> bool:
@@ -252,9 +342,56 @@ def test_a_preempted_ballot_breaks_no_tie(monkeypatch: pytest.MonkeyPatch) -> No
             return await accept(*arguments)
 
         await tied_put(cluster)
-        monkeypatch.setattr(Proposer, "accept_unless_fenced", accept_too_late)
+        monkeypatch.setattr(Proposer, "accept_despite_fence", accept_too_late)
         await recover(cluster)
         await assert_keeps_waiting(cluster)
+
+    run(test)
+
+
+def test_a_tie_is_not_broken_without_the_promises_of_the_others(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The error names the cause, and no further ballot is tried."""
+
+    async def test(cluster: Cluster) -> None:
+        await tied_put(cluster)
+        fail_settlements(monkeypatch)
+        await recover(cluster)
+        await cluster.nodes[FENCER].stop()
+        with pytest.raises(QuorumNotReached):
+            await at(cluster, WIPED, lambda node: node.tables.registers._break_tie(PREFIX))
+
+    run(test)
+
+
+def test_a_register_without_a_proposal_has_no_tie() -> None:
+    async def test(cluster: Cluster) -> None:
+        await put(cluster, FENCER, OLD)
+        with pytest.raises(Unavailable, match="no proposal"):
+            await at(cluster, WIPED, lambda node: node.tables.registers._break_tie(PREFIX))
+
+    run(test)
+
+
+def test_a_tie_that_has_ended_meanwhile_is_not_reopened(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The others void the proposal after they have stored it for the recovering replica."""
+    accept = PaxosAcceptorService.accept_while_recovering
+
+    async def test(cluster: Cluster) -> None:
+        outcomes = []
+
+        async def accept_too_late(service: PaxosAcceptorService, *arguments: Any) -> None:
+            await plant(cluster, FENCER, in_state(fence, PendingState.REMOVED))
+            await cluster.until(lambda: service.state(PREFIX).accepted > arguments[1].ballot)
+            await accept(service, *arguments)
+            outcomes.append(service.state(PREFIX).undecided)
+
+        fence = await tied_put(cluster)
+        monkeypatch.setattr(PaxosAcceptorService, "accept_while_recovering", accept_too_late)
+        await recover(cluster)
+        await assert_ends_with(cluster, OLD)
+        assert outcomes == [False]
 
     run(test)
 
@@ -271,22 +408,53 @@ def test_a_recovering_replica_does_not_vouch_that_no_completion_lists_a_part() -
     run(test)
 
 
-def test_a_completion_whose_part_was_replaced_does_not_win() -> None:
-    """The fencer and the wiped replica may have deleted the part that the completion lists."""
+async def replace_listed_part(cluster: Cluster) -> None:
+    """Begin a completion with NEW, and replace that part on the two replicas that miss it."""
+    await put(cluster, FENCER, OLD)
+    upload = await begun(cluster)
+    claim = await part(cluster, FENCER, upload, 1, NEW)
+    completing = await accepted_by_one(cluster, complete(cluster, WRITER, upload, claim))
+    await part(cluster, FENCER, upload, 1, b"other" * 5000)
+    completing.cancel()
+    cluster.nodes[WRITER].kill(power=False)
 
+
+def test_a_completion_whose_part_was_deleted_is_void() -> None:
     async def test(cluster: Cluster) -> None:
-        upload = await begun(cluster)
-        claim = await part(cluster, FENCER, upload, 1, OLD)
-        lose_messages(cluster, FENCER, WIPED)
-        completing = asyncio.ensure_future(complete(cluster, WRITER, upload, claim))
-        registers = cluster.nodes[ACCEPTOR].running.tables.registers
-        await cluster.until(lambda: bool(registers.undecided_registers()))
-        cluster.isolate([ACCEPTOR])
-        await part(cluster, FENCER, upload, 1, NEW)
-        completing.cancel()
+        await replace_listed_part(cluster)
+        await asyncio.sleep(60)
         lose_disk(cluster)
         cluster.network.heal()
         await recover(cluster)
-        await assert_keeps_waiting(cluster)
+        await assert_ends_with(cluster, OLD)
+
+    run(test)
+
+
+@pytest.mark.parametrize("is_chosen", [False, True])
+def test_a_completion_whose_part_was_about_to_be_deleted_wins_whole(
+    monkeypatch: pytest.MonkeyPatch, is_chosen: bool
+) -> None:
+    async def test(cluster: Cluster) -> None:
+        waiting, resumed = delay_removals(monkeypatch)
+        await replace_listed_part(cluster)
+        await cluster.until(lambda: bool(waiting), PATIENCE_SECONDS)
+        lose_disk(cluster)
+        cluster.network.heal()
+        await resume_after_the_tie(cluster, monkeypatch, resumed, is_chosen)
+
+    run(test)
+
+
+def test_an_acknowledged_completion_survives_a_late_repetition_of_its_part() -> None:
+    async def test(cluster: Cluster) -> None:
+        upload = await begun(cluster)
+        claim = await part(cluster, FENCER, upload, 1, NEW)
+        lose_messages(cluster, FENCER)
+        assert isinstance(await complete(cluster, WRITER, upload, claim), CompleteResult)
+        await part(cluster, FENCER, upload, 1, NEW)
+        lose_disk(cluster)
+        await recover(cluster)
+        await assert_ends_with(cluster, NEW)
 
     run(test)

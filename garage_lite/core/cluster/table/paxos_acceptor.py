@@ -13,7 +13,7 @@ from peers is validated before use. This module must not know why a value is pro
         -> [row key, value, ...], covered to | nil, ballot, proposal, [[name, clock], ...],
            highest clock among the dropped notes
     ballot/accept:  [layout version, register, ballot, proposal, [[row key, value], ...],
-                     [[name, clock], ...], preconditions] -> []
+                     [[name, clock], ...], preconditions, breaks a tie (optional)] -> []
     ballot/learn:   [layout version, register, chosen] -> nil
     ballot/forget:  [layout version, register, ballot | nil] -> ballot | nil
         with nil:      return the promised ballot, or nil while a proposal is undecided
@@ -33,7 +33,7 @@ from garage_lite.core.cluster.table.messages import read_preconditions
 from garage_lite.core.cluster.table.service import ReadOp, RowService
 from garage_lite.core.disk.growth import adds_content
 from garage_lite.core.disk.replica import Replica
-from garage_lite.core.errors import CallerError, Fenced, InvalidArgument
+from garage_lite.core.errors import CallerError, Fenced, GivenUp, InvalidArgument
 from garage_lite.core.hlc import too_far_ahead
 from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.model.block_lists import PendingState
@@ -67,7 +67,12 @@ from garage_lite.core.paxos import (
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.cas import rows_of_name, undecided_rows, updated_rows
 from garage_lite.core.table.fences import fence_against, fence_error, fence_row
-from garage_lite.core.table.preconditions import Precondition, PreconditionKind, check_all
+from garage_lite.core.table.preconditions import (
+    Precondition,
+    PreconditionKind,
+    check_all,
+    lists_removed_part,
+)
 from garage_lite.core.table.read_merge import inline_rows
 from garage_lite.core.table.schema import Change, Removal, Update, is_local
 
@@ -164,7 +169,12 @@ class PaxosAcceptorService:
         return await self._promised(register, states[0], down_to, included)
 
     async def accept(
-        self, register: bytes, request: Accept, checks: Sequence[Precondition] = ()
+        self,
+        register: bytes,
+        request: Accept,
+        checks: Sequence[Precondition] = (),
+        *,
+        breaks_tie: bool = False,
     ) -> Ballot | None:
         """Accept a proposal durably and return None, or return the ballot already promised.
 
@@ -174,6 +184,9 @@ class PaxosAcceptorService:
 
         The request is also rejected if a row that it was decided on is being aborted, until that
         outcome is known.
+
+        With `breaks_tie`, the proposal is stored unless its data is marked as removed. A fence
+        stays, and still rejects other requests.
         """
         await self._rows.prepare_for(checks)
         changes: list[Change] = []
@@ -188,10 +201,9 @@ class PaxosAcceptorService:
                 return
             check_all(checks, self._replica.latest, single_node=False)
             get = self._replica.latest.get
-            for row in request.proposal.rows:
-                if fence := fence_against(Update(*row), get):
-                    raise fence_error(fence)
-            self._check_conditions(before, request.proposal)
+            objection = self._objection(before, request.proposal)
+            if objection is not None and (isinstance(objection, GivenUp) or not breaks_tie):
+                raise objection
             if _is_new_version(request):  # Reads must be able to complete an older proposal.
                 self._replica.check_limit(request.proposal.rows)
             changes.extend(_updates(request.carry))
@@ -209,25 +221,25 @@ class PaxosAcceptorService:
         )
         return refused[0] if refused else None
 
-    def _check_conditions(self, before: Acceptor, proposal: Proposal) -> None:
-        """Raise Fenced if a precondition of the proposal fails.
+    def _objection(self, before: Acceptor, proposal: Proposal) -> Fenced | None:
+        """Return why this replica votes against a proposal, or None. GivenUp takes precedence.
 
-        A proposal that was already accepted or learned here is not checked again, because it may be
-        chosen.
+        The preconditions of a proposal that was already accepted or learned here are not checked
+        again, because it may be chosen.
         """
-        if not proposal.conditions or before.proposal.name == proposal.name:
-            return
         latest = self._replica.latest
-        if latest.get(proposal.rows[0][0]) is not None:
-            return
+        fences = (fence_against(Update(*row), latest.get) for row in proposal.rows)
+        objection = next((fence_error(fence) for fence in fences if fence), None)
+        if isinstance(objection, GivenUp) or not proposal.conditions:
+            return objection
+        if before.proposal.name == proposal.name or latest.get(proposal.rows[0][0]) is not None:
+            return objection
+        conditions = read_preconditions([list(one) for one in proposal.conditions])
         try:
-            check_all(
-                read_preconditions([list(one) for one in proposal.conditions]),
-                latest,
-                single_node=False,
-            )
-        except CallerError as error:
-            raise Fenced from error
+            check_all(conditions, latest, single_node=False)
+        except CallerError:
+            return GivenUp() if lists_removed_part(conditions, latest) else Fenced()
+        return objection
 
     async def learn(self, register: bytes, chosen: Chosen) -> None:
         """Apply a chosen value. Raises StorageFailed or DiskFull."""
@@ -414,7 +426,7 @@ class PaxosAcceptorService:
                 list() as carry,
                 list() as notes,
                 list() as checks,
-                *_,
+                *more,
             ]:
                 self._rows.layout.refuse_stale(request.peer, version)
                 accept = Accept(
@@ -423,7 +435,9 @@ class PaxosAcceptorService:
                     _rows(carry),
                     _notes(notes),
                 )
-                refused = await self.accept(register, accept, read_preconditions(checks))
+                refused = await self.accept(
+                    register, accept, read_preconditions(checks), breaks_tie=more[:1] == [True]
+                )
                 return [] if refused is None else list(refused)
         raise InvalidArgument("a peer sent a malformed accept message")
 

@@ -55,7 +55,6 @@ from garage_lite.core.quorum import QuorumResult
 from garage_lite.core.table.cas import ALIAS_RULES, VERSION_RULES, current_row
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import is_catalog
-from garage_lite.core.wire.mux import PeerFailed
 
 _ROW_BYTES: Final = 64
 
@@ -157,25 +156,20 @@ class Proposer:
         outcome = await self._broadcast(self._accept_sender(request), size)
         return Accepted() if outcome.verdict() is QuorumResult.DONE else self._refused(outcome)
 
-    async def accept_unless_fenced(self, node: NodeId, request: Accept) -> bool:
-        """Send an accept to a single peer. Return True if it accepts, or answers Fenced.
+    async def accept_despite_fence(self, node: NodeId, request: Accept) -> bool:
+        """Have a single peer store a proposal to break a tie. This is not a vote for it.
 
-        Return False if it has promised a higher ballot. Raises RPC errors, such as for GivenUp.
+        Return False if the peer has promised a higher ballot. Raises RPC errors.
         """
-        try:
-            return await self._accept_sender(request)(node) is None
-        except PeerFailed as error:
-            if error.code != Fenced.code:
-                raise
-            return True
+        return await self._accept_sender(request, breaks_tie=True)(node) is None
 
     def _accept_sender(
-        self, request: Accept
+        self, request: Accept, *, breaks_tie: bool = False
     ) -> Callable[[NodeId], Coroutine[Any, Any, Ballot | None]]:
         notes = list(request.notes.items())
         proposal = pack_proposal(request.proposal)
         payload = [
-            self._register, request.ballot, proposal, request.carry, notes, self.checks
+            self._register, request.ballot, proposal, request.carry, notes, self.checks, breaks_tie
         ]  # fmt: skip
         self._proposed = True
 

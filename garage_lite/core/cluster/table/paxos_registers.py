@@ -17,7 +17,6 @@ from typing import Final, TypeVar
 from garage_lite.core.backoff import backoff
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls
-from garage_lite.core.cluster.table.messages import read_preconditions
 from garage_lite.core.cluster.table.paxos_acceptor import (
     BATCH_REGISTERS,
     LEFT,
@@ -56,7 +55,7 @@ from garage_lite.core.paxos import (
 )
 from garage_lite.core.ports import Entropy
 from garage_lite.core.quorum import Consistency
-from garage_lite.core.table.preconditions import Precondition, PreconditionKind
+from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import View
 from garage_lite.core.tasks import TaskSet, gather_or_cancel
 
@@ -95,6 +94,9 @@ class PaxosRegisters:
         self._locks: dict[bytes, _RegisterLock] = {}
         self.steps = Counter("step")
         self._learning = TaskSet()
+        self._broken_ties: dict[bytes, Ballot] = {}
+        """The ballots with which this run has broken ties. Such a register stays undecided until
+        the recovery ends, and every exchange with a peer names it again."""
 
     @property
     def linearizable(self) -> bool:
@@ -210,7 +212,7 @@ class PaxosRegisters:
         for register in await self._undecided_on(node, partition):
             if self._needs_all(register, gone):
                 await self._take_over(node, register)
-            else:
+            elif self._broken_ties.get(register) != self._service.state(register).accepted:
                 await self._settle_or_break_tie(register)
         ballot = Ballot(await self._stamp(0), self._cluster.node)
         await self._service.raise_promise_floor(partition, ballot)
@@ -232,13 +234,9 @@ class PaxosRegisters:
             await self._service.take_over(register, ballot, promised.promise)
 
     async def _settle_or_break_tie(self, register: bytes) -> None:
-        loop = asyncio.get_running_loop()
-        until = loop.time() + DECIDE_SECONDS
         try:
             await self.settle(register)
         except Unavailable:
-            if loop.time() < until:
-                raise
             async with self._locked(register):
                 attempt = partial(self._break_tie, register)
                 for _ in range(_TIE_TRIES_MAX):
@@ -251,14 +249,12 @@ class PaxosRegisters:
 
         Only this replica's vote can decide it, and that vote may be lost. If it was an accept, the
         write may have been acknowledged, so the proposal must win. If it was a fence, the data may
-        have been deleted, but only after REMOVED was written. The proposal may therefore win if no
-        replica has REMOVED, and none is about to:
+        have been deleted, but only after a second write had marked it as removed.
 
-        - Every other replica of every active layout version must answer, none with GivenUp.
-        - This replica has voted for no fence since it began to recover, at least DECIDE_SECONDS
-          ago. The REMOVED that follows an earlier vote has had that time to arrive.
-        - The proposal's other preconditions must hold on all of them. A replaced part may have been
-          deleted, and a bucket may have been found empty. Such a tie is not broken.
+        Every other replica of every active layout version therefore stores the proposal first, even
+        against its fence. It fails with GivenUp if it has that mark, and rejects the mark from then
+        on, however long its writer has been delayed. A write that was refused because of the lost
+        fence may thus take effect.
 
         The proposal is chosen in the usual way after the recovery. Return False if another
         ballot preempted this one. Raises Unavailable and RPC errors.
@@ -277,19 +273,14 @@ class PaxosRegisters:
             known = combine_promises(response.promises, rules.merge)
             if known.undecided is None or not known.undecided.rows:
                 raise Unavailable("no proposal is tied; try again")
-            # An acceptor answers Fenced for a proposal's failed precondition too. Sent as checks,
-            # they fail with their own errors. UPLOAD_OPEN would fail for the fence itself.
-            conditions = read_preconditions([list(one) for one in known.undecided.conditions])
-            proposer.checks = [
-                check for check in conditions if check.kind is not PreconditionKind.UPLOAD_OPEN
-            ]
             accept = recovery_accept(known, known.undecided, ballot, rules)
             answers = await gather_or_cancel(
-                proposer.accept_unless_fenced(node, accept) for node in sorted(others)
+                proposer.accept_despite_fence(node, accept) for node in sorted(others)
             )
             if not all(answers):
                 return False
             await self._service.accept_while_recovering(register, accept)
+            self._broken_ties[register] = ballot
             return True
 
     async def settle_all_undecided(self) -> None:

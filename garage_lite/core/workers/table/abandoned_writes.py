@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -61,12 +61,14 @@ class AbandonedWriteWorker:
         async for key, value in self._rows(Table.PENDING):
             pending = Pending.decode(value)
             if self.is_abandoned(key, pending, now_ms):
-                await self._remove_pending(key, pending)
+                fence = replace(pending, state=PendingState.FENCED).encode()
+                removal = replace(pending, state=PendingState.REMOVED).encode()
+                await self._abort(key, fence, removal, PreconditionKind.NOT_DONE)
         async for key, value in self._rows(Table.UPLOAD):
             upload = Upload.decode(value)
             removed = upload.after("remove") if upload.state is UploadState.FENCED else None
             if removed is not None:
-                await self._abort(key, upload, removed)
+                await self._abort(key, value, removed.encode(), PreconditionKind.NOT_COMPLETED)
         return IDLE
 
     async def _rows(self, table: Table) -> AsyncIterator[tuple[bytes, bytes]]:
@@ -78,43 +80,27 @@ class AbandonedWriteWorker:
                 yield key, value
             await asyncio.sleep(0)
 
-    async def _remove_pending(self, key: bytes, pending: Pending) -> None:
-        fenced = replace(pending, state=PendingState.FENCED)
-        if await self._fence(key, fenced.encode(), PreconditionKind.NOT_DONE):
-            await self._remove(key, replace(pending, state=PendingState.REMOVED).encode())
+    async def _abort(
+        self, key: bytes, fence: bytes, removal: bytes, rule: PreconditionKind
+    ) -> None:
+        """Write the fence, and then the removal. What is not possible now waits for the next scan.
 
-    async def _abort(self, key: bytes, upload: Upload, removed: Upload) -> None:
-        if await self._fence(key, upload.encode(), PreconditionKind.NOT_COMPLETED):
-            await self._remove(key, removed.encode())
-
-    async def _fence(self, key: bytes, row: bytes, rule: PreconditionKind) -> bool:
-        """Write the fence and return whether it is in force.
-
-        If so many replicas reject it that no quorum is possible, the commit has won and this node
-        drops its fence.
+        If so many replicas reject either that no quorum is possible, the commit has won and this
+        node drops its row.
         """
         check, guard = Precondition(rule, key), partial(self._tables.require_own, key)
         try:
-            return await _try(self._tables.active.fence(Update(key, row), check, guard))
+            await self._tables.active.fence(Update(key, fence), check, guard)
+            await self._tables.write([Update(key, removal)], checks=[check], deletes_only=True)
         except CallerError:
             await self._tables.rows.drop(key)
-            return False
-
-    async def _remove(self, key: bytes, row: bytes) -> None:
-        self._removed_count += await _try(self._tables.write([Update(key, row)], deletes_only=True))
+        except Unavailable as error:
+            log.debug("lost data is left for later: %s", error)
+        else:
+            self._removed_count += 1
 
     async def wait(self) -> None:
         await asyncio.sleep(CHECK_SECONDS)
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(freeform=(f"{self._removed_count} since the start",))
-
-
-async def _try(write: Awaitable[None]) -> bool:
-    """Await a write. Return False if it is not possible now, so that the next scan retries it."""
-    try:
-        await write
-    except Unavailable as error:
-        log.debug("lost data is left for later: %s", error)
-        return False
-    return True

@@ -103,7 +103,7 @@ async def decide_fence(tables: TableCoordinator, key: bytes) -> CascadeAction:
     checks, guard = [Precondition(rule, cause)], partial(tables.require_own, cause)
     try:
         await tables.write([Update(cause, row)], guard, checks=checks, deletes_only=True)
-        await tables.write([Update(cause, removed)], deletes_only=True)
+        await tables.write([Update(cause, removed)], checks=checks, deletes_only=True)
     except CallerError:
         await tables.rows.drop(cause)
     except Unavailable:
@@ -173,14 +173,15 @@ async def _check_part(
     """Decide whether to delete the data of a part that was replaced by a newer part, `cause`.
 
     Once the newer part is on a quorum, it and a completion that names the replaced part are
-    mutually exclusive. A part that turned out to be aborted replaced nothing.
+    mutually exclusive. A part that turned out to be aborted replaced nothing. As in an abort, a
+    second write then marks the part as removed, so that its data is never deleted unnoticed by a
+    replica that may still vote for that completion.
     """
     upload = rowkeys.version_id_of(cause)
     lists = rowkeys.part_lists_prefix(bucket, upload)
     newer = tables.durable().get(cause)
-    if rows_of_data(tables, cause, data):
-        rows = live_parts(tables, cause)
-        cause, newer = rows[0]
+    if any(value for _, value in rows_of_data(tables, cause, data)):
+        cause, newer = next(row for row in rows_of_number(tables, cause) if row[1])
         if UploadPart.decode(newer).data == data:
             return CascadeAction.DROP
 
@@ -190,28 +191,35 @@ async def _check_part(
         closing = [Update(cause, newer)] if newer else []
         return await listed_on_any_replica(tables, bucket, upload, closing)
 
-    if newer:
-        try:
-            check = Precondition(PreconditionKind.NO_PART_LISTS, lists)
-            await tables.write([Update(cause, newer)], checks=[check], deletes_only=True)
-        except NoSuchUpload:
-            named = await listed()
-            if not named:
-                return CascadeAction.WAIT
-            return CascadeAction.DROP if data in named else CascadeAction.DELETE
-    return CascadeAction.DROP if data in await listed() else CascadeAction.DELETE
+    if not newer:
+        return CascadeAction.DROP if data in await listed() else CascadeAction.DELETE
+    checks = [Precondition(PreconditionKind.NO_PART_LISTS, lists)]
+    try:
+        await tables.write([Update(cause, newer)], checks=checks, deletes_only=True)
+        if data in await listed():
+            return CascadeAction.DROP
+        if tombstones := [Update(row, b"") for row, _ in rows_of_data(tables, cause, data)]:
+            await tables.write(tombstones, checks=checks, deletes_only=True)
+    except NoSuchUpload:
+        named = await listed()
+        if not named:
+            return CascadeAction.WAIT
+        if data in named:
+            return CascadeAction.DROP
+    return CascadeAction.DELETE
 
 
-def live_parts(tables: TableCoordinator, row: bytes) -> list[tuple[bytes, bytes]]:
-    """Return the local rows with the same part number as `row`, newest first."""
+def rows_of_number(tables: TableCoordinator, row: bytes) -> list[tuple[bytes, bytes]]:
+    """Return the local rows and tombstones with the same part number as `row`, newest first."""
     number = rowkeys.part_number_prefix_of(row)
     batches = tables.durable().scan(number, rowkeys.after_prefix(number))
-    return [each for batch in batches for each in zip(*batch, strict=True) if each[1]]
+    return [each for batch in batches for each in zip(*batch, strict=True)]
 
 
-def rows_of_data(tables: TableCoordinator, row: bytes, data: DataId) -> list[bytes]:
-    """Return the keys of those `live_parts` whose data id is `data`."""
-    return [key for key, value in live_parts(tables, row) if UploadPart.decode(value).data == data]
+def rows_of_data(tables: TableCoordinator, row: bytes, data: bytes) -> list[tuple[bytes, bytes]]:
+    """Return those `rows_of_number` that belong to `data`, whose id is part of their key."""
+    rows = rows_of_number(tables, row)
+    return [(key, value) for key, value in rows if rowkeys.timestamp_of(key).id == data]
 
 
 async def _listed_data_ids(
@@ -341,7 +349,6 @@ class CascadeWorker:
             await time_slice.wait()
             if self.is_first_replica(key) or self._may_have_data(key):
                 count += 1
-                batch += self._replaced(key)
                 async for changes in self._deletions(key):
                     batch += changes
                     if len(batch) >= BATCH_CHANGES:
@@ -398,10 +405,11 @@ class CascadeWorker:
             if any(values):
                 return True
             has_tombstones = has_tombstones or bool(values)
-        if rowkeys.table_of(here.get(key) or CONFIRMED) == Table.PART:
+        cause = here.get(key) or CONFIRMED
+        if rowkeys.table_of(cause) == Table.PART and not rows_of_data(self._tables, cause, removed):
             # Only a part's rows show whether it was replaced. Its data is collected anyway when the
             # upload ends.
-            return bool(self._replaced(key))
+            return False
         return not has_tombstones
 
     def _deletions(self, key: bytes) -> AsyncIterator[list[Change]]:
@@ -413,15 +421,6 @@ class CascadeWorker:
             CascadeKind.COMPLETED: partial(self._completed, key),
         }
         return by_kind[kind](bucket, removed)
-
-    def _replaced(self, key: bytes) -> list[Change]:
-        """Return tombstones for the rows of a part that was replaced by a newer part with the same
-        number."""
-        _, removed, kind = rowkeys.cascade_of(key)
-        cause = self._tables.durable().get(key) or CONFIRMED
-        if kind != CascadeKind.DATA or rowkeys.table_of(cause) != Table.PART:
-            return []
-        return [Update(row, b"") for row in rows_of_data(self._tables, cause, DataId(removed))]
 
     async def _write(self, batch: list[Change], last: Sequence[Change]) -> None:
         """Write a batch of changes in key order, followed by `last`.
