@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from checks import firmware
-from image import activate, boards, initrd, system
+from image import boards, initrd, system
 from image.boot import (
     config_txt,
     device_trees,
@@ -210,11 +210,6 @@ def test_only_a_card_with_debians_kernel_is_taken_over(tmp_path: Path, monkeypat
     assert main.find_loader(tmp_path) is not None
     with pytest.raises(OSError, match="not mounted"):
         pi.update()
-
-
-def test_going_back_to_0_2_0_keeps_all_that_writes_the_card() -> None:
-    needed = [path for path in TREE.rglob("*") if "raspberry" in path.name]
-    assert needed and all(activate.BOOT in str(path) for path in [*needed, raspberry.COUNT_SCRIPT])
 
 
 def test_the_first_initrd_of_0_2_0_keeps_its_label(pi: Pi) -> None:

@@ -92,10 +92,9 @@ def test_work_rests_in_proportion_to_the_average_step() -> None:
     assert pace.rest_us(10**12, 1000) == REST_US_MAX
 
 
-def test_a_position_in_the_packs_makes_an_older_release_start_again() -> None:
+def test_a_position_in_the_packs_is_stored_and_gives_the_progress() -> None:
     state = RUNNING.at(b"2" * 8, 50)
     assert RUNNING.pack is None and ScrubState.decode(state.encode()).pack == b"2" * 8
-    assert state.directory < bytes(15) + b"\x01", "it skips the directories with smaller ids"
     packs = {b"1" * 8: 100, b"2" * 8: 100, b"3" * 8: 400}
     assert state.progress([], packs) == 0.25
     assert state.progress([b"d"], packs) == 0.625

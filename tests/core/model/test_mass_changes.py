@@ -65,7 +65,7 @@ def test_a_long_change_is_stored_in_bounded_space():
     assert len(kept) < 30 and found(*kept) == [(0, 200, "a/b/"), (900, 30, "a/b/")]
 
 
-def test_the_setting_keeps_the_fields_of_0_5_0():
+def test_a_record_of_0_5_0_is_read_and_keeps_its_fields():
     row = ["b", "key", 5, 6, "id", "a/", 20, 1, 21, True, 50, "home", "laptop"]
     record = Record.decode({"bursts": [row], "answered": ["other"]})
     (change,) = mass_changes(record.unanswered())

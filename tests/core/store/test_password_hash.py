@@ -40,8 +40,7 @@ async def test_a_password_that_an_earlier_release_stored_still_matches():
     assert not await hasher.matches(b"passw0rd", stored)
 
 
-async def test_a_new_password_has_a_cost_that_earlier_releases_accept():
-    """They verify up to 16 MiB and 8 passes, and made 16 MiB and 4 passes. Memory times passes must
-    not fall below theirs."""
+async def test_a_new_password_costs_as_much_as_the_stored_ones():
+    """Those may have 16 MiB and 4 passes. Memory times passes must not fall below that."""
     made = await PasswordHasher(MemoryBudget(SLOW_HASH_BYTES)).make(b"password", PASSWORD_PASSES)
     assert made.startswith("$argon2id$v=19$m=12288,t=6,p=1$")

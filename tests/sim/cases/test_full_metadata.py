@@ -248,14 +248,14 @@ def test_the_storage_limit_counts_junk(junk, nodes):
     simulate(test, nodes)
 
 
-@pytest.mark.parametrize("state", ["all up", "one down", "one older"])
+@pytest.mark.parametrize("state", ["all up", "one down", "one failing"])
 def test_a_cluster_counts_parts_once(state):
     async def test(cluster):
         await add_bucket(cluster, LIMITED)
         if state == "one down":
             await cluster.nodes[2].stop()
-        elif state == "one older":
-            del cluster.nodes[2].running.cluster.endpoints.handlers[USAGE]
+        elif state == "one failing":
+            cluster.nodes[2].fail_requests(USAGE)
         sims = itertools.cycle(cluster.nodes[:2])
         for key in (b"one", b"two", b"three"):
             create = CreateUploadRequest(LIMITED, key, "GK1")

@@ -48,12 +48,11 @@ def test_small_blocks_are_fetched_side_by_side() -> None:
     run_on(test)
 
 
-@pytest.mark.parametrize("older_peers", [False, True])
-def test_big_blocks_are_fetched_one_by_one(older_peers: bool) -> None:
+@pytest.mark.parametrize("knows_sizes", [True, False])
+def test_big_blocks_are_fetched_one_by_one(knows_sizes: bool) -> None:
     async def test(cluster: Cluster) -> None:
-        for node in cluster.nodes if older_peers else ():
-            assert node.running is not None
-            del node.running.cluster.endpoints.handlers[SIZES]
+        for node in () if knows_sizes else cluster.nodes:
+            node.fail_requests(SIZES)
         queue = await missed(cluster, 8, MIB)
         await cluster.until(lambda: len(queue._busy) > 1 or queue.received == 8)
         assert (queue.received, queue.failed) == (8, 0)

@@ -58,7 +58,7 @@ def test_the_time_of_a_block_on_the_line_is_saved_if_a_peer_takes_the_offer(
     async def test(cluster: Cluster) -> None:
         cluster.network.link_conditions.bytes_per_second = len(CONTENT) / LINE_SECONDS
         for number in refusing:
-            del running(cluster)[number].cluster.endpoints.handlers[OFFER]
+            cluster.nodes[number].fail_requests(OFFER)
         begun = cluster.loop.time()
         await put(cluster, 0, CONTENT, None)
         assert cluster.loop.time() - begun == pytest.approx(seconds, abs=0.02)

@@ -95,8 +95,7 @@ async def replace_node(cluster: Cluster) -> SimNode:
 
 
 def serve_no_bulk_reads(node: SimNode) -> None:
-    for endpoint in (bulk.LIST, bulk.LIST_PART, bulk.READ):
-        del node.running.cluster.endpoints.handlers[endpoint]
+    node.fail_requests(bulk.LIST, bulk.LIST_PART, bulk.READ)
 
 
 async def received(cluster: Cluster, node: SimNode, count: int) -> float:

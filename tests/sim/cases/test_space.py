@@ -190,12 +190,11 @@ def test_space_comes_back_while_a_node_is_down(down: int) -> None:
 
 def test_a_node_that_cannot_report_its_reads_keeps_the_usual_delay() -> None:
     async def test(cluster: Cluster) -> None:
-        full, _, old = cluster.nodes
-        assert old.running is not None
-        del old.running.cluster.endpoints.handlers[CLOSE]
+        full, _, reader = cluster.nodes
+        reader.fail_requests(CLOSE)
         await limit(full)
         await put_numbered(full, 0, 10 * BLOCK)
-        reading = asyncio.create_task(get_numbered(old, 0, pause=12))
+        reading = asyncio.create_task(get_numbered(reader, 0, pause=12))
         await asyncio.sleep(1)
         await delete(full, 0)
         assert await reading == content(0, 10 * BLOCK)
