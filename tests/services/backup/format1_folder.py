@@ -14,10 +14,11 @@ from garage_lite.services.backup.repository.root import ROOT, ROOT_COPY, checksu
 from tests.services.backup.world import BLOCK_BYTES, FOLDER, SimHost
 
 
-async def with_folder_of_format_1(old, new):
+async def with_folder_of_format_1(old, new, **fields):
     """Return a stopped node that holds `new`, and has `old` in a folder of format 1.
 
-    Each of the `old` objects must be inline, or fill exactly one block.
+    Each of the `old` objects must be inline, or fill exactly one block. `fields` replace those
+    of the generation.
     """
     host, model = SimHost(), Location("/usb/model")
     async with host.running() as node:
@@ -46,6 +47,7 @@ async def with_folder_of_format_1(old, new):
             if (name := path.rpartition("/")[2]).startswith(("log-", "segment-", "sequence-"))
             or name == "manifest"
         },
+        **fields,
     }
     header = "garage-lite backup\nformat 1\nnode {}\nstore {}\n".format(*created.root.owner)
     body = json.dumps([generation]).encode() + b"\n"

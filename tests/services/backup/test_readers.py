@@ -1,10 +1,14 @@
 """A generation reads the same in both formats, and reading changes nothing in the backup."""
 
+import json
+
 import pytest
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably
+from garage_lite.services.backup.check.verify import check_generation
 from garage_lite.services.backup.files.browsing import list_buckets, list_folder
 from garage_lite.services.backup.opening.connect import open_repository
+from garage_lite.services.backup.repository.root import ROOT
 from garage_lite.services.backup.restore.run import DataMissing
 from tests.services.backup.format1_folder import with_folder_of_format_1
 from tests.services.backup.round_trip import restored, simulated
@@ -56,3 +60,32 @@ async def test_a_restore_from_format_1_finds_a_missing_block_before_it_changes_t
     host.files.remove(min(host.contents(f"{FOLDER}/blocks")))
     with pytest.raises(DataMissing, match="Nothing was changed"):
         await restored(host)
+
+
+async def without_piece(choose):
+    """Return a host whose backup of format 1 has lost the piece that `choose` takes from it."""
+    host = await backed_up(1)
+    (generation,) = json.loads(host.read(f"{FOLDER}/{ROOT}").splitlines()[-1])
+    host.files.remove(f"{FOLDER}/metadata/{choose(generation)}")
+    return host
+
+
+@simulated
+async def test_format_1_is_unusable_without_a_piece_of_its_metadata():
+    host = await without_piece(lambda generation: generation["metadata"]["manifest"][0])
+    async with open_repository(host, LOCATION) as repository:
+        (generation,) = repository.root.generations
+        assert (await check_generation(repository, generation, lambda _: None)).is_manifest_lost
+
+
+@simulated
+async def test_a_lost_list_of_blocks_of_format_1_is_damage():
+    host = await without_piece(lambda generation: generation["block_list"][0])
+    damage = (await host.verify()).damage
+    assert damage.count == 1 and "is missing" in damage.named[0]
+
+
+@simulated
+async def test_a_restore_from_format_1_counts_the_blocks_that_the_node_had_lost():
+    host = await with_folder_of_format_1(FILES, {}, lost_blocks=2)
+    assert (await host.new_machine().restore(partial=True)).missing_blocks == 2
