@@ -22,10 +22,11 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably
 from garage_lite.core.disk.fs.foreign import own_names, remove_tree
 from garage_lite.core.disk.lsm.recovery import has_manifest, remove_snapshot
 from garage_lite.core.disk.lsm.store import MetadataStore
-from garage_lite.core.disk.monitor import Disk
+from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, Disk
 from garage_lite.core.errors import (
     Conflict,
     DataDirError,
+    DiskFull,
     GarageLiteError,
     InvalidArgument,
     StorageFailed,
@@ -71,8 +72,8 @@ def _has_store(files: Files, path: str) -> bool:
 
 
 class SetAsideRows:
-    """The set-aside rows of a running node. Its methods raise StorageFailed or DiskNotResponding
-    if the disk fails."""
+    """The set-aside rows of a running node. Its methods raise StorageFailed, DiskFull or
+    DiskNotResponding if the disk fails."""
 
     def __init__(self, files: Files, metadata_dir: str, disk: Disk) -> None:
         self.names: list[str] = []
@@ -96,8 +97,8 @@ class SetAsideRows:
             raise Conflict(coded("membership.too_many", text, n=len(self.names)))
 
     async def add(self, name: str, store: MetadataStore) -> None:
-        """Take a snapshot, in place of one that an interrupted attempt has left. Raises DiskFull
-        and DataDirError too."""
+        """Take a snapshot, in place of one that an interrupted attempt has left. Raises
+        DataDirError too."""
         await self._run(self._make_empty_folder, self.path(name))
         try:
             await store.snapshot(_STORE, self.path(name), for_backup=True)
@@ -105,6 +106,19 @@ class SetAsideRows:
             await self._run(remove_tree, self._files, self.path(name))
             raise
         await self.load()
+
+    async def remove_incomplete(self, suffix: str) -> None:
+        """Remove what interrupted attempts have left under the names with this ending."""
+
+        def remove() -> None:
+            parent = f"{self._metadata_dir}/{SET_ASIDE}"
+            complete = set_aside_names(self._files, self._metadata_dir)
+            for entry in own_names(self._files, parent) if self._files.exists(parent) else ():
+                name = entry.removesuffix("/")
+                if name.endswith(suffix) and name not in complete:
+                    remove_tree(self._files, self.path(name))
+
+        await self._run(remove)
 
     def _make_empty_folder(self, path: str) -> None:
         remove_tree(self._files, path)
@@ -204,4 +218,6 @@ class SetAsideRows:
         try:
             return await self._disk.run(function, *arguments)
         except OSError as error:
+            if error.errno in NO_SPACE_ERRNOS:
+                raise DiskFull from error
             raise StorageFailed(f"{self._metadata_dir}/{SET_ASIDE}: {error}") from error

@@ -15,7 +15,8 @@ further change, the node that got the rows may be gone. The rows then stay until
 them.
 
     name of the set-aside rows = DATE-retiring-DIGEST OF THAT VERSION
-    stored waiver = the same name without the date, if that version needs no copy
+    stored state = the same name without the date, if that version needs no copy,
+                   or `waits` and that name, so that the wait outlasts a restart
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from garage_lite.core.cluster.layout.state import ClusterLayout, RetirementWaits
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.set_aside import SetAsideRows
-from garage_lite.core.errors import Conflict, GarageLiteError
+from garage_lite.core.errors import Conflict, DiskFull, GarageLiteError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.text.coded import coded
@@ -51,6 +52,7 @@ RETRY_US: Final = 120_000_000
 """The pause between attempts to set the rows aside. Each may write until the disk is full."""
 BLOCKS_PER_STEP: Final = 128
 _DIGEST_BYTES: Final = 8
+_WAITS: Final = b"waits"
 
 
 @dataclass(slots=True)
@@ -80,11 +82,18 @@ class RetirementCopy:
         self._blocks = blocks
         self._clock = blocks.store.clock
         self._state = state
-        self._wait: RetirementWait | None = None
+        self._wait = self._resumed_wait(layout.history.current)
         self._taking = asyncio.Lock()
         self.on_wait_ended: Callable[[], None] = lambda: None
         layout.before_last_handover = self._require
         layout.before_retiring = self._take_late
+
+    def _resumed_wait(self, version: LayoutVersion) -> RetirementWait | None:
+        has_waited = self._state.get(STATE_NAME) == _WAITS + _suffix(version).encode()
+        if not has_waited or self._name_for(version) is not None:
+            return None
+        reason = coded("membership.wait_restarted", "a restart of the node")
+        return RetirementWait(version, reason, self._clock.monotonic_us())
 
     @property
     def name(self) -> str | None:
@@ -109,8 +118,15 @@ class RetirementCopy:
             if self.wait is None and (reason := await self._take(version)) is not None:
                 log.warning("This node can't keep a copy, and waits to retire: %s", reason)
                 self._wait = RetirementWait(version, reason, self._clock.monotonic_us() + RETRY_US)
+                await self._store_wait(version)
             if self.wait is not None:
                 raise RetirementWaits(self.wait.reason)
+
+    async def _store_wait(self, version: LayoutVersion) -> None:
+        try:
+            await self._state.set(STATE_NAME, _WAITS + _suffix(version).encode())
+        except GarageLiteError as error:  # The wait then begins again soon after a restart.
+            log.warning("The wait for the retirement can't be stored: %s", error.message)
 
     async def _take_late(self, version: LayoutVersion) -> None:
         """Take the copy for a version that was applied after this node had reported its handover.
@@ -130,7 +146,10 @@ class RetirementCopy:
         name = snapshot_name(self._clock.now_us()) + _suffix(version)
         try:
             self._set_aside.check_room()
+            await self._set_aside.remove_incomplete(_suffix(version))
             await self._set_aside.add(name, self._store)
+        except DiskFull:
+            return coded("membership.no_room", "no room on the metadata disk")
         except GarageLiteError as error:
             return error.message
         log.info("This node keeps its files until all are handed over. See %s.", name)

@@ -99,6 +99,65 @@ def test_it_has_every_file_if_the_new_box_dies():
     play_with_owner(drive)
 
 
+def test_a_restart_does_not_end_the_wait():
+    async def drive(run, operator):
+        old, new = run.cluster.nodes
+        await retire_without_room(run, operator)
+        await new.stop()  # Without it, the old box does not get as far as reporting its handover.
+        await old.stop()
+        await old.start()
+        old.files.fail_if(has_no_room)
+        assert old.running.membership.retirement.wait is not None
+        await fast_forward(300)
+        assert WAITS in await troubles(operator, 0)
+
+    play_with_owner(drive)
+
+
+def test_a_restart_does_not_resume_a_wait_that_has_ended():
+    async def drive(run, operator):
+        old, new = run.cluster.nodes
+        await retire_without_room(run, operator)
+        await new.stop()
+        old.files.fail_if(None)
+        await fast_forward(200)
+        retirement = old.running.membership.retirement
+        assert retirement.name and retirement._resumed_wait(history(old).current) is None
+
+    play_with_owner(drive)
+
+
+def test_a_folder_that_cannot_be_made_gives_the_same_reason():
+    async def drive(run, operator):
+        old = run.cluster.nodes[0]
+        await store_many_and_withhold_half(run)
+        old.files.fail_if(lambda call, path: errno.ENOSPC * ("set-aside" in path))
+        await change(run, (1,))
+        await fast_forward(1500)
+        assert old.running.membership.retirement.wait.reason == "no room on the metadata disk"
+
+    play_with_owner(drive)
+
+
+def test_an_interrupted_attempt_leaves_no_folder_behind():
+    async def drive(run, operator):
+        old = run.cluster.nodes[0]
+        await retire_without_room(run, operator)
+        set_aside = old.running.membership.set_aside
+        suffix = retirement._suffix(history(old).current)
+        left = set_aside.path("earlier" + suffix)
+        other = set_aside.path("of a join")
+        for path in (left, other):
+            old.files.make_directory(path)
+        old.files.fail_if(None)
+        await fast_forward(200)
+        assert not old.files.exists(left) and old.files.exists(other)
+        await old.run(lambda _: set_aside.remove_incomplete(suffix))
+        assert await set_aside_files(old, run.bucket) == MANY
+
+    play_with_owner(drive)
+
+
 @pytest.mark.parametrize("last", [min, max])
 def test_it_retires_when_the_new_box_has_the_last_block(last):
     async def drive(run, operator):
@@ -144,7 +203,7 @@ def test_its_owner_gives_the_copy_up_from_the_other_box():
         withheld = await retire_without_room(run, operator)
         found = (await operator.troubles(1))["troubles"]
         (trouble,) = (each for each in found if each["kind"] == "retirement_waits")
-        assert "space" in trouble["detail"]["reason"] or "full" in trouble["detail"]["reason"]
+        assert trouble["detail"]["reason"] == "no room on the metadata disk"
         give_up = trouble["actions"][1]
         assert give_up["isFinal"]
         (call,) = give_up["calls"]
