@@ -34,6 +34,9 @@ def set_up(user, box):
     user.type("//input[@name='code']", box.setup_code())
     user.type("//input[@name='password']", PASSWORD)
     while (page := user.call("/url")).startswith(f"{box.url}/setup"):
+        if page.endswith("/storage"):  # The wizard would propose a disk of the tests' machine.
+            user.evaluate("document.querySelector('[name=place][value=other]').click()")
+            user.evaluate(f"document.querySelector('[name=folder]').value = '{box.storage}'")
         user.click("//main" + MAIN_BUTTON)
         until(lambda: user.call("/url") != page)  # WebKit's click does not wait for the next page.
     user.find("//nav[@aria-label='Main']")

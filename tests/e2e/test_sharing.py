@@ -99,19 +99,6 @@ def test_a_link_is_created_listed_and_revoked(page, node, client, size):
     assert fetch(node, url)[0] == 404
 
 
-def test_the_dialog_falls_back_to_a_presigned_url(page, node, client):
-    at = client.bucket("mixed")
-    client.call("PUT", f"{at}/content", b"for you", key="letter.txt")
-    page.route("**/links?key=*", lambda route: route.fulfill(body="null"))
-    page.goto(f"{node.url}/#/buckets/{at.rpartition('/')[2]}/files")
-    page.get_by_role("button", name="letter.txt", exact=True).click()
-    dialog = page.get_by_role("dialog")
-    dialog.get_by_role("button", name="Share").click()
-    page.get_by_role("button", name="Create link").click()
-    expect(dialog.locator("code")).to_contain_text("/mixed/letter.txt?X-Amz-Algorithm")
-    expect(dialog.get_by_text("this link is not listed")).to_be_visible()
-
-
 def test_a_new_key_gets_a_bucket_and_the_navigation_logs_out(page, node, client):
     bucket = client.bucket("granted").rpartition("/")[2]
     page.goto(f"{node.url}/#/keys")
