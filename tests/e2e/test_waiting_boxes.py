@@ -1,6 +1,8 @@
 """Overview explains a box that waits to retire, and one that is too old to connect."""
 
 import os
+import shutil
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 from playwright.sync_api import expect
@@ -87,3 +89,29 @@ def test_a_box_that_is_too_old_is_not_called_offline(browser, tmp_path, tmp_path
         expect(details_of(too_old)).to_contain_text("Settings > System")
         expect(problem(page, "offline")).to_have_count(0)
         look(page, "too-old")
+        page.goto(f"{home.url}/#/nodes")
+        card = page.locator(".node-cards li", has_text="attic")
+        expect(card).to_contain_text("Needs an update")
+        expect(card).not_to_contain_text("Offline")
+        look(page, "too-old-nodes")
+
+
+def test_the_owner_learns_that_an_invited_box_is_too_old(browser, tmp_path, tmp_path_factory):
+    with ExitStack() as stack:
+        home, attic = two_boxes(stack, tmp_path)
+        attic.stop()
+        attic.program = program(shared_tree(LAST_REFUSED_RELEASE, tmp_path_factory))
+        attic.code_file.unlink(missing_ok=True)
+        shutil.rmtree(attic.directory / "state")
+        attic.start()
+        invitation = home.cli("node", "invite", "-q").strip()
+        pool = stack.enter_context(ThreadPoolExecutor())
+        stack.callback(attic.kill)
+        pool.submit(attic.set_up, "attic", cluster="join", join=invitation)  # It never succeeds.
+        page, _ = stack.enter_context(opened(browser))
+        log_in(page, home.url)
+        too_old = problem(page, "needs an update before it can work with your other boxes")
+        expect(too_old).to_be_visible(timeout=SLOW_MS)
+        expect(details_of(too_old)).to_contain_text("to flash the current image")
+        expect(too_old).not_to_contain_text("Settings > System")
+        look(page, "too-old-invited")

@@ -26,6 +26,7 @@ from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.address import Address, Peer, TcpAddress, parse_peer
 from garage_lite.core.wire.discovery.reachability import ReachableAddresses
+from garage_lite.core.wire.hello import WIRE_VERSION
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation, network_key
 
@@ -107,7 +108,7 @@ async def preview_cluster(
 
     async def send(client: RpcClient, address: TcpAddress) -> ClusterPreview:
         begun_us = clock.now_us()
-        response = await client.call(PREVIEW, None, timeout=CALL_SECONDS)
+        response = await client.call(PREVIEW, WIRE_VERSION, timeout=CALL_SECONDS)
         return _read_preview(response, address, (begun_us + clock.now_us()) // 2)
 
     return await _at_any_address(invitation, key, entropy, send)

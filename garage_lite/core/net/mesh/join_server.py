@@ -1,6 +1,6 @@
 """The inviting side of a join: serves a preview of the cluster, then admits the invited node.
 
-mesh/look: nil -> {now_us, nodes, facts}                  does not consume the invitation
+mesh/look: wire version -> {now_us, nodes, facts}         does not consume the invitation
 mesh/join: nil -> {rpc_secret, rpc_admission, peers}      admits the node
 """
 

@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from garage_lite.core.health.conditions import NODE_OFF
-from garage_lite.core.health.kinds import ConditionKind, Details, finds
-from garage_lite.core.health.remedies import RemedyAction
+from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
+from garage_lite.core.health.remedies import RemedyAction, Situation
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.peer_warnings import OldPeer
 from garage_lite.core.wire.hello import PREVIOUS_VERSION
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.context import AdminContext
 
+
+def _remedy(too_old: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
+    if too_old.detail.get("isNew"):  # It may still be in its wizard, which installs no update.
+        yield RemedyAction("update_new_node")
+    else:
+        yield RemedyAction("update_old_node")
+        yield RemedyAction("remove_old_node", page="nodes")
+
+
 NODE_TOO_OLD: Final = ConditionKind(
     "node_too_old",
-    lambda *_: (RemedyAction("update_old_node"), RemedyAction("remove_old_node", page="nodes")),
+    _remedy,
     covers=lambda detail, other: other.kind is NODE_OFF and other.node == detail.get("subject"),
     is_shared=True,
     is_private=True,
@@ -33,10 +43,13 @@ def _refused(context: AdminContext) -> dict[NodeId, OldPeer]:
 
 @finds(NODE_TOO_OLD)
 def _too_old(context: AdminContext, is_reported: bool) -> Details:
+    history = context.layout.history
+    members = {*history.nodes(), *history.former_nodes()}
     for node, peer in sorted(_refused(context).items()):
         name = display_name(context, node) or peer.hostname
         yield {
             "subject": node.hex(),
             "others": f"{name} ({node.hex()[:16]})" if name else node.hex()[:16],
             "version": PREVIOUS_VERSION,
+            "isNew": node not in members,
         }

@@ -8,6 +8,7 @@ from dataclasses import replace
 
 import pytest
 
+from garage_lite.core.net.mesh.authorization import LinkAuthorizer
 from garage_lite.core.net.mesh.join_client import (
     JoinFailed,
     JoinFault,
@@ -51,6 +52,20 @@ async def test_looking_uses_nothing_up() -> None:
             "the answer may get lost"
         )
         assert await fault_of(invitation, OTHER) is JoinFault.USED
+
+
+async def test_the_request_for_a_preview_has_the_wire_version(monkeypatch) -> None:
+    """The next release needs it to refuse a node that is too old before that uses an invitation."""
+    payloads, handler_of = [], LinkAuthorizer.__getitem__
+
+    def recording(authorizer, endpoint):
+        handler = handler_of(authorizer, endpoint)
+        return lambda request: payloads.append(request.payload) or handler(request)
+
+    monkeypatch.setattr(LinkAuthorizer, "__getitem__", recording)
+    async with nodes(1) as (a,):
+        await preview_cluster(await a.running.invite(60), JOINER, CLOCK, ENTROPY)
+    assert set(payloads) == {7}
 
 
 async def test_a_dead_address_beside_a_good_one_does_not_matter() -> None:

@@ -6,6 +6,7 @@ import { html } from "../../view.js";
 
 export function NodeState({ node }) {
   if (node.inOtherGroup) return html`<${Tag} kind="warn">${t("nodes.other_group")}<//>`;
+  if (node.isTooOld) return html`<${Tag} kind="bad">${t("nodes.too_old")}<//>`;
   if (!node.isUp) {
     if (node.formerTags && !isMissed(node)) return html`<${Tag}>${t("nodes.removed")}<//>`;
     const ago = node.lastSeenSecsAgo;

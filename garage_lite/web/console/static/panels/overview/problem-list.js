@@ -50,9 +50,7 @@ function plain(text, values, { nodes }, nodeId) {
  * on, the sentence names only those, and `notices` names the node that they were reached through.
  */
 function offlineNodes({ nodes, current }) {
-  const isTooOld = ({ id }) =>
-    current.troubles.some(({ kind, detail }) => kind === "node_too_old" && detail.subject === id);
-  const missed = nodes.filter((node) => isMissed(node) && !node.inOtherGroup && !isTooOld(node));
+  const missed = nodes.filter((node) => isMissed(node) && !node.inOtherGroup && !node.isTooOld);
   if (!missed.length) return null;
   const cutOff = current.notices.find(({ mayBeOn }) => mayBeOn);
   const { n, names } = noticeValues(cutOff ?? { names: missed.map(nodeName) });
