@@ -92,7 +92,7 @@ class RetirementCopy:
         has_waited = self._state.get(STATE_NAME) == _WAITS + _suffix(version).encode()
         if not has_waited or self._name_for(version) is not None:
             return None
-        reason = coded("membership.wait_restarted", "a restart of the node")
+        reason = coded("membership.wait_restarted", "a restart")
         return RetirementWait(version, reason, self._clock.monotonic_us())
 
     @property

@@ -43,13 +43,11 @@ def _refused(context: AdminContext) -> dict[NodeId, OldPeer]:
 
 @finds(NODE_TOO_OLD)
 def _too_old(context: AdminContext, is_reported: bool) -> Details:
-    history = context.layout.history
-    members = {*history.nodes(), *history.former_nodes()}
     for node, peer in sorted(_refused(context).items()):
-        name = display_name(context, node) or peer.hostname
+        name, history = display_name(context, node) or peer.hostname, context.layout.history
         yield {
             "subject": node.hex(),
             "others": f"{name} ({node.hex()[:16]})" if name else node.hex()[:16],
             "version": PREVIOUS_VERSION,
-            "isNew": node not in members,
+            "isNew": node not in {*history.nodes(), *history.former_nodes()},
         }
