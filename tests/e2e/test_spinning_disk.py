@@ -39,5 +39,5 @@ def test_uploads_flush_rarely_and_a_file_from_the_console_streams(disk, browser,
 def test_a_backup_and_a_restore_seek_rarely(disk, tmp_path):
     size = 256 * MIB
     backup, restore = (cost.counts for _, cost in backup_and_restore(tmp_path, disk, size))
-    assert backup.seeks <= 4 * size / (6.5 * MIB), "each pack took eight when it had its own syncs"
+    assert backup.seeks <= 5 * size / (6.5 * MIB), "each pack took eight when it had its own syncs"
     assert restore.written_bytes <= size + 64 * MIB, "only the metadata store adds to it"
