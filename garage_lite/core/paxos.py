@@ -32,7 +32,12 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from garage_lite.core.codec import decode, encode, row_decoder
-from garage_lite.core.errors import OperationAborted, Unavailable, VersioningChanged
+from garage_lite.core.errors import (
+    GarageLiteError,
+    OperationAborted,
+    Unavailable,
+    VersioningChanged,
+)
 
 T = TypeVar("T")
 Rows = tuple[tuple[bytes, bytes], ...]
@@ -418,14 +423,14 @@ def decide_steps(
     quorum's state with no undecided proposal, and is called again after each interruption.
 
     Raises Unavailable if it can no longer be determined whether an earlier proposal was chosen.
-    Raises OperationAborted if so many replicas reject the proposal itself that it cannot be chosen.
+    Raises OperationAborted if so many replicas reject the proposal itself that it has been voided.
     Raises VersioningChanged if the change is outdated and certainly did not take effect.
     """
     learnt: Chosen | None = None
     proposed: Ballot | None = None
     above, attempt = NEVER, 0
     cancelled: set[bytes] = set()
-    is_outdated = False
+    refusal: type[GarageLiteError] | None = None  # It is raised once the proposal is void.
     while True:
         ballot = next_ballot(above)
         response = yield Prepare(ballot, learnt)
@@ -449,20 +454,21 @@ def decide_steps(
                 if verdict.chosen or (is_read_only and not rules.must_carry(known)):
                     return verdict.result
                 proposed = proposed or ballot
-                if is_withdrawn := is_outdated and bool(verdict.proposal.rows):
+                if withdrawal := refusal if verdict.proposal.rows else None:
                     verdict = PaxosResult(verdict.result)  # void the earlier proposal
                 response = yield proposal_accept(known, verdict, ballot, rules)
                 if isinstance(response, Accepted):
-                    if is_withdrawn:
-                        raise VersioningChanged
+                    if withdrawal:
+                        raise withdrawal
                     if verdict.proposal != NOTHING:
                         yield Learn(chosen(verdict, ballot))
                     return verdict.result
                 if isinstance(response, Nack) and response.void:
-                    raise OperationAborted
+                    # The votes against it are not stored, and a replica may lose its fence.
+                    refusal = refusal or OperationAborted
         if isinstance(response, Nack):
             above = max(above, response.above)
-            is_outdated |= response.outdated
+            refusal = VersioningChanged if response.outdated else refusal
         attempt += 1
         yield Pause(attempt)
 

@@ -190,8 +190,11 @@ def test_a_proposal_that_so_many_refuse_for_good_is_aborted() -> None:
     steps = decide_steps(judge, numbered([0]), RULES)
     next(steps)
     steps.send(Promises([promise(), promise()]))
+    assert isinstance(steps.send(Nack(void=True)), Pause)
+    steps.send(None)
+    assert steps.send(Promises([promise(), promise()])).proposal == NOTHING
     with pytest.raises(OperationAborted):
-        steps.send(Nack(void=True))
+        steps.send(Accepted())
 
 
 def test_the_conditions_of_a_proposal_are_kept_with_it() -> None:

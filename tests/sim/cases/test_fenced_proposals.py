@@ -15,7 +15,7 @@ from garage_lite.core.cluster.table.paxos_acceptor import ACCEPT, LEARN, PaxosAc
 from garage_lite.core.cluster.table.paxos_proposer import Proposer
 from garage_lite.core.cluster.table.paxos_registers import PaxosRegisters
 from garage_lite.core.cluster.table.service import WriteFlags
-from garage_lite.core.errors import QuorumNotReached, Recovering, Unavailable
+from garage_lite.core.errors import InvalidPart, QuorumNotReached, Recovering, Unavailable
 from garage_lite.core.ids import DataId, VersionId
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.rowkeys import (
@@ -303,6 +303,34 @@ def test_a_delayed_abort_deletes_no_data_of_the_winner(
         cluster.network.heal()
         await resume_after_the_tie(cluster, monkeypatch, resumed, is_chosen)
         await asyncio.gather(*running, return_exceptions=True)
+
+    run(test)
+
+
+def test_a_refused_write_never_takes_effect(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The fencer and the wiped replica refuse it, and its data is not removed yet."""
+
+    async def test(cluster: Cluster) -> None:
+        _, resumed = delay_removals(monkeypatch)
+        await put(cluster, FENCER, OLD)
+        upload = await begun(cluster)
+        claim = await part(cluster, FENCER, upload, 1, NEW)
+        writer, late = cluster.nodes[WRITER].id, cluster.ids([FENCER, WIPED])
+        accepts = cluster.network.hold(
+            lambda node, endpoint, request: (
+                request.peer == writer and endpoint == ACCEPT and node in late
+            )
+        )
+        completing = asyncio.ensure_future(complete(cluster, WRITER, upload, claim))
+        registers = cluster.nodes[ACCEPTOR].running.tables.registers
+        await cluster.until(lambda: bool(registers.undecided_registers()))
+        await part(cluster, FENCER, upload, 1, b"other" * 5000)
+        accepts.let_go()
+        assert isinstance(await completing, InvalidPart)
+        lose_disk(cluster)
+        await recover(cluster)
+        await assert_ends_with(cluster, OLD)
+        resumed.set()
 
     run(test)
 

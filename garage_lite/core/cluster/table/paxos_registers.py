@@ -253,8 +253,8 @@ class PaxosRegisters:
 
         Every other replica of every active layout version therefore stores the proposal first, even
         against its fence. It fails with GivenUp if it has that mark, and rejects the mark from then
-        on, however long its writer has been delayed. A write that was refused because of the lost
-        fence may thus take effect.
+        on, however long its writer has been delayed. A write whose client got a refusal is never
+        tied, because its proposer has voided it first.
 
         The proposal is chosen in the usual way after the recovery. Return False if another
         ballot preempted this one. Raises Unavailable and RPC errors.
