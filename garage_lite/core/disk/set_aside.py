@@ -77,6 +77,8 @@ class SetAsideRows:
 
     def __init__(self, files: Files, metadata_dir: str, disk: Disk) -> None:
         self.names: list[str] = []
+        self.needs_all_blocks: Callable[[], bool] = lambda: False
+        """Returns whether the node's rows are still to be set aside."""
         self._files = files
         self._metadata_dir = metadata_dir
         self._disk = disk
@@ -139,6 +141,8 @@ class SetAsideRows:
 
     async def refers_to(self, block: BlockHash) -> bool:
         """Return whether any set-aside rows need a block. Rows that can't be read need all."""
+        if self.needs_all_blocks():
+            return True
         if not self.names:
             return False
         async with self._lock:

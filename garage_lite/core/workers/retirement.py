@@ -7,7 +7,9 @@ their blocks.
 
 If it can't do that, as on a full disk, it does not report the handover. The layout change then
 waits, and the node keeps everything. The wait ends when the rows can be set aside after all, when
-the new owners have every block, or when the owner gives the copy up.
+the new owners have every block, or when the owner gives the copy up. A node that had already
+reported its handover can't hold the change back. It waits in the same way after the change, and
+deletes no row and no block meanwhile.
 
 This module deletes the set-aside rows, because somebody has chosen to retire the node. It does so
 only when every block has been handed over under the layout version that retired the node. After any
@@ -59,7 +61,8 @@ _WAITS: Final = b"waits"
 class RetirementWait:
     """A retirement that waits, because the rows could not be set aside."""
 
-    version: LayoutVersion
+    suffix: str
+    """Identifies the layout version that needs the copy."""
     reason: str
     retry_us: int
     """The monotonic time of the next attempt."""
@@ -82,27 +85,36 @@ class RetirementCopy:
         self._blocks = blocks
         self._clock = blocks.store.clock
         self._state = state
-        self._wait = self._resumed_wait(layout.history.current)
+        self._wait = self._resumed_wait()
         self._taking = asyncio.Lock()
         self.on_wait_ended: Callable[[], None] = lambda: None
         layout.before_last_handover = self._require
-        layout.before_retiring = self._take_late
+        layout.before_retiring = self._take_or_wait
+        layout.waits_for_copy = set_aside.needs_all_blocks = self.waits_after_retiring
 
-    def _resumed_wait(self, version: LayoutVersion) -> RetirementWait | None:
-        has_waited = self._state.get(STATE_NAME) == _WAITS + _suffix(version).encode()
-        if not has_waited or self._name_for(version) is not None:
+    @property
+    def _stored(self) -> bytes:
+        return self._state.get(STATE_NAME) or b""
+
+    def _resumed_wait(self) -> RetirementWait | None:
+        if not self._stored.startswith(_WAITS):
             return None
+        suffix = self._stored.removeprefix(_WAITS).decode()
         reason = coded("membership.wait_restarted", "a restart")
-        return RetirementWait(version, reason, self._clock.monotonic_us())
+        return RetirementWait(suffix, reason, self._clock.monotonic_us())
 
     @property
     def name(self) -> str | None:
         """The name of the rows that are kept for the retirement that is under way, if any are."""
-        return self._name_for(self._layout.history.current)
+        return self._name_for(_suffix(self._layout.history.current))
 
-    def _name_for(self, version: LayoutVersion) -> str | None:
-        marked = [name for name in self._set_aside.names if MARK in name]
-        return next((name for name in marked if name.endswith(_suffix(version))), None)
+    def _name_for(self, suffix: str) -> str | None:
+        return next((name for name in self._set_aside.names if name.endswith(suffix)), None)
+
+    @property
+    def is_waived(self) -> bool:
+        """Whether the last wait has ended without a copy."""
+        return self._stored.startswith(MARK.encode())
 
     async def delete(self) -> None:
         """Call this only when all blocks have been handed over. Raises GarageLiteError."""
@@ -114,39 +126,30 @@ class RetirementCopy:
 
     async def _require(self, version: LayoutVersion) -> None:
         """Raise RetirementWaits unless this node has the copy that it needs for `version`."""
+        if self.wait is None:
+            await self._take_or_wait(version)
+        if self.wait is not None:
+            raise RetirementWaits(self.wait.reason)
+
+    async def _take_or_wait(self, version: LayoutVersion) -> None:
+        """Take the copy if `version` needs one, or begin to wait. Raises GarageLiteError."""
         async with self._taking:
-            if self.wait is None and (reason := await self._take(version)) is not None:
-                log.warning("This node can't keep a copy, and waits to retire: %s", reason)
-                self._wait = RetirementWait(version, reason, self._clock.monotonic_us() + RETRY_US)
-                await self._store_wait(version)
-            if self.wait is not None:
-                raise RetirementWaits(self.wait.reason)
+            suffix = _suffix(version)
+            if version.copies > 1 or (reason := await self._take(suffix)) is None:
+                await self._end_wait()
+                return
+            log.warning("This node can't keep a copy, and waits to retire: %s", reason)
+            self._wait = RetirementWait(suffix, reason, self._clock.monotonic_us() + RETRY_US)
+            await self._state.set(STATE_NAME, _WAITS + suffix.encode(), control=True)
 
-    async def _store_wait(self, version: LayoutVersion) -> None:
-        try:
-            await self._state.set(STATE_NAME, _WAITS + _suffix(version).encode())
-        except GarageLiteError as error:  # The wait then begins again soon after a restart.
-            log.warning("The wait for the retirement can't be stored: %s", error.message)
-
-    async def _take_late(self, version: LayoutVersion) -> None:
-        """Take the copy for a version that was applied after this node had reported its handover.
-
-        The other nodes no longer wait for this one, so a failure can't hold the change back.
-        """
-        async with self._taking:
-            if (reason := await self._take(version)) is not None:
-                log.error("This node can't set its rows aside for the newest layout: %s", reason)
-
-    async def _take(self, version: LayoutVersion) -> str | None:
-        """Set the rows aside if `version` needs that. Return the reason if it has failed."""
-        if version.copies > 1 or self._name_for(version) is not None:
+    async def _take(self, suffix: str) -> str | None:
+        """Set the rows aside, unless that is done or waived. Return the reason if it has failed."""
+        if self._name_for(suffix) or self._stored == suffix.encode() or not has_data(self._store):
             return None
-        if self._state.get(STATE_NAME) == _suffix(version).encode() or not has_data(self._store):
-            return None
-        name = snapshot_name(self._clock.now_us()) + _suffix(version)
+        name = snapshot_name(self._clock.now_us()) + suffix
         try:
             self._set_aside.check_room()
-            await self._set_aside.remove_incomplete(_suffix(version))
+            await self._set_aside.remove_incomplete(suffix)
             await self._set_aside.add(name, self._store)
         except DiskFull:
             return coded("membership.no_room", "no room on the metadata disk")
@@ -159,10 +162,17 @@ class RetirementCopy:
 
     @property
     def wait(self) -> RetirementWait | None:
-        """The wait of the retirement that is under way. A newer layout version ends it."""
+        """The wait of the retirement that is under way.
+
+        Until the node has retired, a newer layout version ends it, and is then checked itself.
+        """
         if self._wait is None or self._layout.stores_nothing:
-            return None
-        return self._wait if self._wait.version == self._layout.history.current else None
+            return self._wait
+        return self._wait if self._wait.suffix == _suffix(self._layout.history.current) else None
+
+    def waits_after_retiring(self) -> bool:
+        """Return whether this node must keep rows and blocks that the layout no longer gives it."""
+        return self._wait is not None and self._layout.stores_nothing
 
     async def try_to_end_wait(self) -> StepResult:
         """Try again to set the rows aside, and check some more blocks. Raises GarageLiteError."""
@@ -170,13 +180,13 @@ class RetirementCopy:
             if (wait := self.wait) is None:
                 return IDLE
             if self._clock.monotonic_us() >= wait.retry_us:
-                if (reason := await self._take(wait.version)) is None:
-                    self._end_wait()
+                if (reason := await self._take(wait.suffix)) is None:
+                    await self._end_wait()
                     return IDLE
                 wait.reason, wait.retry_us = reason, self._clock.monotonic_us() + RETRY_US
         blocks = await self._blocks_after(wait.handed_over_to)
         if not blocks:
-            await self._waive(wait.version)
+            await self._waive(wait.suffix)
             log.info("The other nodes have every block, so this node retires without a copy.")
             return IDLE
         if not await self._blocks.handoff.are_held(list(filter(self._is_needed, blocks))):
@@ -200,17 +210,20 @@ class RetirementCopy:
         if (wait := self.wait) is None:
             text = "Nothing was done: this node is not waiting to retire."
             raise Conflict(coded("membership.not_waiting", text))
-        await self._waive(wait.version)
+        await self._waive(wait.suffix)
         log.warning("This node retires without a copy of its files, at its owner's request.")
 
-    async def _waive(self, version: LayoutVersion) -> None:
+    async def _waive(self, suffix: str) -> None:
         async with self._taking:
-            await self._state.set(STATE_NAME, _suffix(version).encode(), control=True)
-            self._end_wait()
+            await self._state.set(STATE_NAME, suffix.encode(), control=True)
+            await self._end_wait()
 
-    def _end_wait(self) -> None:
-        self._wait = None
-        self.on_wait_ended()
+    async def _end_wait(self) -> None:
+        if self._stored.startswith(_WAITS):
+            await self._state.set(STATE_NAME, None, control=True)
+        if self._wait is not None:
+            self._wait = None
+            self.on_wait_ended()
 
 
 def _suffix(version: LayoutVersion) -> str:

@@ -122,7 +122,7 @@ def test_a_restart_does_not_resume_a_wait_that_has_ended():
         old.files.fail_if(None)
         await fast_forward(200)
         retirement = old.running.membership.retirement
-        assert retirement.name and retirement._resumed_wait(history(old).current) is None
+        assert retirement.name and retirement._resumed_wait() is None
 
     play_with_owner(drive)
 
@@ -305,15 +305,82 @@ def test_a_box_that_reported_its_handover_without_a_copy_takes_one_at_the_end():
     play_with_owner(drive)
 
 
-def test_a_box_that_has_retired_no_longer_waits():
-    """It can wait for a newer layout version while an earlier one retires it."""
+async def report_and_find_no_room(run, operator):
+    """Retire node 0, which reports its handover before it needs a copy. Return the blocks that
+    node 1 refuses to store."""
+    old = run.cluster.nodes[0]
+    blocks, withheld = await store_many_and_withhold_half(run)
+    old.files.fail_if(has_no_room)
+    old.running.layout.before_last_handover = AsyncMock()
+    await change(run, (1,))
+    await fast_forward(1500)
+    await check_waiting_after_retiring(run, operator, blocks)
+    return withheld
 
+
+async def check_waiting_after_retiring(run, operator, blocks):
+    old = run.cluster.nodes[0]
+    assert old.running.layout.stores_nothing
+    assert set(stored_blocks(old)) == blocks and len(objects(old)) >= len(MANY)
+    assert WAITS in await troubles(operator, 0)
+    assert (await membership(operator, 0))[0] != "retired"
+
+
+def test_a_box_that_has_reported_its_handover_has_every_file_if_the_new_box_dies():
+    async def drive(run, operator):
+        old, new = run.cluster.nodes
+        await report_and_find_no_room(run, operator)
+        blocks = set(stored_blocks(old))
+        tagged = role_change(new) | {"tags": ["a"]}
+        await operator.ask(1, "UpdateClusterLayout", {"roles": [tagged]})
+        await operator.ask(1, "ApplyClusterLayout", {"version": 3})
+        await fast_forward(100)
+        old.kill(power=True)
+        await old.start()
+        old.files.fail_if(has_no_room)
+        await fast_forward(4500)
+        await check_waiting_after_retiring(run, operator, blocks)
+        new.kill(power=True)
+        await fast_forward(400)
+        await operator.ask(0, "GoOnAlone")
+        await fast_forward(1500)
+        await check_files(run, old)
+        assert WAITS not in await troubles(operator, 0)
+
+    play_with_owner(drive)
+
+
+@pytest.mark.parametrize("end", ["last block", "room", "given up"])
+def test_a_box_that_waits_after_its_handover_retires_in_the_end(end):
     async def drive(run, operator):
         old = run.cluster.nodes[0]
-        await retire_without_room(run, operator)
-        old.running.layout.before_last_handover = AsyncMock()
-        await fast_forward(900)
-        assert history(old).floor == 2
-        assert WAITS not in await troubles(operator, 0)
+        withheld = await report_and_find_no_room(run, operator)
+        if end == "room":
+            old.files.fail_if(None)
+            await fast_forward(200)
+            assert await set_aside_files(old, run.bucket) == MANY
+        elif end == "given up":
+            await operator.ask(0, "GiveUpRetirementCopy", {"node": "self"})
+            assert WAITS not in await troubles(operator, 0)
+        withheld.clear()
+        await fast_forward(9000)
+        assert not objects(old)
+        await check_retired(run, operator)
+
+    play_with_owner(drive)
+
+
+def test_a_new_role_drops_no_rows_of_a_box_that_waits():
+    async def drive(run, operator):
+        old = run.cluster.nodes[0]
+        await report_and_find_no_room(run, operator)
+        blocks = set(stored_blocks(old))
+        await operator.give_role(1, old)
+        await fast_forward(1500)
+        await check_waiting_after_retiring(run, operator, blocks)
+        old.files.fail_if(None)
+        await fast_forward(400)
+        assert await set_aside_files(old, run.bucket) == MANY
+        assert not old.running.layout.stores_nothing
 
     play_with_owner(drive)

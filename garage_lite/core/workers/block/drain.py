@@ -56,6 +56,8 @@ class DrainWatch:
         self._first_leaf: dict[str, int] = {}
         """The leaf in which a block was last seen, by data directory."""
         self._polls = 0
+        self._has_queued_again = False
+        """Whether the blocks that stayed during a wait have been queued since its end."""
         self.empty: bool | None = None
         """Whether no block is left. None if this node still owns a partition or has not been
         checked yet."""
@@ -64,12 +66,18 @@ class DrainWatch:
     def _forget_result(self) -> None:
         """A node can get a role, store blocks and lose the role between two steps."""
         if not self._layout.stores_nothing:
-            self.empty = None
+            self.empty, self._has_queued_again = None, False
 
     async def work(self) -> StepResult:
         if not self._layout.stores_nothing:
             self.empty = None
             return IDLE if self._own_copy is None else await self._own_copy.try_to_end_wait()
+        if self._own_copy is not None and self._own_copy.waits_after_retiring():
+            self.empty = False
+            return await self._own_copy.try_to_end_wait()
+        if self._own_copy is not None and self._own_copy.is_waived and not self._has_queued_again:
+            await self._queue_all_again()
+            self._has_queued_again = True
         if self._own_copy is not None and self._own_copy.name is not None:
             self.empty = False
             if self._has_offered_all():
