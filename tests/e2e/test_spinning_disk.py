@@ -2,6 +2,7 @@
 
 import itertools
 import os
+from contextlib import closing
 
 import pytest
 
@@ -37,7 +38,15 @@ def test_uploads_flush_rarely_and_a_file_from_the_console_streams(disk, browser,
 
 
 def test_a_backup_and_a_restore_seek_rarely(disk, tmp_path):
+    """The seeks vary by up to a sixth between runs, so the lower of two counts is checked."""
     size = 256 * MIB
+    (again := tmp_path / "again").mkdir()
     backup, restore = (cost.counts for _, cost in backup_and_restore(tmp_path, disk, size))
-    assert backup.seeks <= 5 * size / (6.5 * MIB), "each pack took eight when it had its own syncs"
+    with (
+        spinning_disk(again / "disk") as other,
+        closing(backup_and_restore(again, other, size)) as costs,
+    ):
+        _, repeated = next(costs)
+    seeks = min(backup.seeks, repeated.counts.seeks)
+    assert seeks <= 4 * size / (6.5 * MIB), "each pack took eight when it had its own syncs"
     assert restore.written_bytes <= size + 64 * MIB, "only the metadata store adds to it"
