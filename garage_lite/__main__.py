@@ -5,7 +5,7 @@ An old Python 3 must be able to run this file, so that it can say which version 
 
 import sys
 
-PYTHON_MIN = (3, 11)
+PYTHON_MIN = (3, 15)
 
 
 def main() -> None:

@@ -14,7 +14,7 @@ import argparse
 import os
 import sys
 
-PYTHON_MIN = (3, 11)
+PYTHON_MIN = (3, 15)
 
 
 def main() -> None:

@@ -305,7 +305,7 @@ def load_plan(files: Files, into: str, backup: FoundBackup) -> RestorePlan | Non
     try:
         content = read_whole(files, f"{into}/{METADATA}/{PLAN_NAME}", MIB)
         plan = unpack(RestorePlan, loads(content or b""))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return plan if (plan.backup, plan.into) == (backup, into) else None
 

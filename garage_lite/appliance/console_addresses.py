@@ -37,7 +37,7 @@ def default_addresses(files: Files, config_path: str) -> list[str]:
     try:
         content = read_whole(files, config_path, _CONFIG_BYTES_MAX)
         table = None if content is None else parse_config(content)
-    except (OSError, ValueError):  # The console shows the error when the node fails to start.
+    except OSError, ValueError:  # The console shows the error when the node fails to start.
         return [ADMIN_PORT]
     match table:
         case None:

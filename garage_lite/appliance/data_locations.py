@@ -168,7 +168,7 @@ def _describe(files: Files, path: str, mount: Mount) -> DataLocation:
         holds = _owner(files, path)
         if not holds and files.exists(path) and _has_other_files(files.names(path)):
             problem = "occupied"
-    except (OSError, DataDirError):
+    except OSError, DataDirError:
         problem = "no_access"
     if mount.read_only:
         problem = "readonly"

@@ -27,7 +27,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
 from itertools import filterfalse
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.data_locations import METADATA
@@ -49,7 +49,7 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import METALOG
 from garage_lite.privileged.protocol import Refused
 from garage_lite.services.backup.host import Host, is_within, parent_of
-from garage_lite.web.admin.api import NodeCall, Response, ops
+from garage_lite.web.admin.api import NodeCall, ops
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.disk_job import (
     LOSS_NOTE_NAME,
@@ -64,7 +64,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 JOB_NAME: Final = "disk-job"
 REQUEST_NAME: Final = "disk-request"
 POLL_SECONDS: Final = 1.0
@@ -84,7 +83,7 @@ class NodeControl(Protocol):
         """Stop the node and return True, or return False because the process restarts for that."""
         ...
 
-    async def call_node(self, call: NodeCall[Response]) -> Response | None:
+    async def call_node[Response](self, call: NodeCall[Response]) -> Response | None:
         """Return the result of an admin operation on this node, or None while it does not run."""
         ...
 
@@ -528,7 +527,7 @@ class DiskJobRunner:
         job.awaited = ""
         try:
             return await self._node.call_node(call)
-        except (GarageLiteError, AdminError):
+        except GarageLiteError, AdminError:
             if is_gone or not await self._is_away(data):
                 raise
         job.awaited = data
@@ -594,7 +593,7 @@ def _text(error: Exception) -> str:
     return error.message if isinstance(error, GarageLiteError | AdminError) else str(error)
 
 
-async def _in_thread(work: Callable[[], T]) -> T:
+async def _in_thread[T](work: Callable[[], T]) -> T:
     """Run a call that a disk may block for ever on a thread of its own."""
     thread = ThreadPool(1, "disk-job")
     try:
@@ -603,7 +602,7 @@ async def _in_thread(work: Callable[[], T]) -> T:
         thread.shutdown(wait=False)
 
 
-async def _within_deadline(work: Callable[[], T], path: str) -> T:
+async def _within_deadline[T](work: Callable[[], T], path: str) -> T:
     try:
         async with asyncio.timeout(STALL_SECONDS):
             with explaining():

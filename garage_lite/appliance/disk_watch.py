@@ -11,7 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.block.survey import DirectorySurvey
@@ -30,7 +30,6 @@ from garage_lite.system import exit_now
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 CHECK_SECONDS: Final = 1.0
 DISK_GONE_STATUS: Final = 74
@@ -125,7 +124,7 @@ class DiskWatch:
             log.error("The disk of %s was disconnected: restarting to wait for it", directory)
             exit_now(DISK_GONE_STATUS)
 
-    def _ask(self, question: Callable[[], T]) -> asyncio.Future[T]:
+    def _ask[T](self, question: Callable[[], T]) -> asyncio.Future[T]:
         return self._thread.submit(question)
 
     def _holds_node(self, directory: str) -> bool:

@@ -95,7 +95,7 @@ from garage_lite.system import SystemClock, SystemEntropy, environment, systemd_
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
-from garage_lite.web.admin.api import NodeCall, Response
+from garage_lite.web.admin.api import NodeCall
 from garage_lite.web.admin.handlers.old_data import OLD_DATA_DATES
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
@@ -315,7 +315,7 @@ class Appliance:
             self.failure = ""
             return True
 
-    async def call_node(self, call: NodeCall[Response]) -> Response | None:
+    async def call_node[Response](self, call: NodeCall[Response]) -> Response | None:
         if self._running is None or (node := self._console_listeners.console.node) is None:
             return None
         response: Response = await node.admin.operations[call.name].run(node.admin, call.request)

@@ -20,7 +20,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.appliance import old_folders
 from garage_lite.appliance.data_locations import DATA, METADATA
@@ -39,7 +39,6 @@ from garage_lite.web.console.state.old_data import OldFolder, OldNode
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 RECORD_NAME: Final = "old-data"
 POLL_SECONDS: Final = 60.0
@@ -230,7 +229,7 @@ class OldDataKeeper:
             log.debug("the node's directories are unknown: %s", error)
             return None
 
-    async def _ask(self, path: str, job: Callable[[Files, str], T]) -> T | None:
+    async def _ask[T](self, path: str, job: Callable[[Files, str], T]) -> T | None:
         """Return the result of a blocking job, or None if it fails or its disk hangs."""
         try:
             return (await self._survey.run([path], partial(job, self._files))).get(path)

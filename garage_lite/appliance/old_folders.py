@@ -78,7 +78,7 @@ def folders_in(files: Files, directory: str) -> Iterator[str]:
     """Yield the set-aside folders directly below a directory, which need not exist."""
     try:
         names = files.names(directory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     for name in names:
         if name.endswith("/") and name_in(name[:-1]):

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
 
-N = TypeVar("N", int, float)
-
-
-def backoff(failures: int, first: N, longest: N) -> N:
+def backoff[N: (int, float)](failures: int, first: N, longest: N) -> N:
     """Return the pause after `failures` failures in a row, in the unit of the other arguments.
 
     It is `first` after one failure or none, and doubles with each further one up to `longest`.

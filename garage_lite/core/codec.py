@@ -15,14 +15,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import msgpack
 
 from garage_lite.core.errors import StorageFailed
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 Migration = Callable[[list[Any]], list[Any]]
 
@@ -55,7 +52,7 @@ def decode(data: bytes, tag: int, migrations: Mapping[int, Migration] | None = N
     return row[1:]
 
 
-def row_decoder(decoder: Callable[P, R]) -> Callable[P, R]:
+def row_decoder[**P, R](decoder: Callable[P, R]) -> Callable[P, R]:
     """Wrap a row decoder so that a malformed row raises StorageFailed and nothing else.
 
     This covers missing fields, extra fields and fields of the wrong type.

@@ -9,11 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from garage_lite.core.codec import canonical, encode
-
-T = TypeVar("T")
 
 
 def _order(value: Any) -> bytes:
@@ -21,7 +19,7 @@ def _order(value: Any) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Lww(Generic[T]):
+class Lww[T]:
     """A last-writer-wins register. The value with the highest timestamp (microseconds) wins."""
 
     timestamp_us: int
@@ -46,7 +44,7 @@ class Lww(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class LwwMap(Generic[T]):
+class LwwMap[T]:
     """A map from strings to registers. A removed key keeps its register, with the value None."""
 
     entries: Mapping[str, Lww[T | None]] = field(default_factory=dict)

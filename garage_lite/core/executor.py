@@ -16,9 +16,8 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
 from queue import Empty, SimpleQueue
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Job = tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]
 
 
@@ -34,7 +33,7 @@ class ThreadPool(Executor):
         # Stop the threads even if the owner never calls shutdown().
         weakref.finalize(self, _stop_threads, self._jobs, count)
 
-    def submit(  # type: ignore[override]
+    def submit[T](  # type: ignore[override]
         self, job: Callable[..., T], /, *args: Any
     ) -> asyncio.Future[T]:
         """Queue a job. Must be called on the event loop, and always on the same loop.

@@ -18,7 +18,7 @@ and the clocks may run at different rates (`CLOCK_ERROR`).
 from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Iterable, Mapping
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 CLOCK_ERROR: Final = 0.01
 """Assumed upper bound on clock drift, as a fraction of real time."""
@@ -33,15 +33,14 @@ RENEW_US: Final = HOLD_US // 3
 if GRANT_US * (1 - CLOCK_ERROR) < HOLD_US * (1 + CLOCK_ERROR):
     raise AssertionError("a lease would outlive what its granters believe")
 
-N = TypeVar("N", bound=Hashable)
 
-Quorum = tuple[Collection[N], int]
+type Quorum[N: Hashable] = tuple[Collection[N], int]
 """A set of nodes and its quorum size."""
 
 NEVER: Final = -1
 
 
-class Lease(Generic[N]):
+class Lease[N: Hashable]:
     """The holder's side of a lease."""
 
     def __init__(self) -> None:
@@ -69,7 +68,7 @@ class Lease(Generic[N]):
         return NEVER if requested is None else requested + HOLD_US
 
 
-class Outstanding(NamedTuple, Generic[N]):
+class Outstanding[N: Hashable](NamedTuple):
     """The remaining lifetimes of a node's grants, in microseconds. 0 means that none is held."""
 
     anybody: int
@@ -81,7 +80,7 @@ class Outstanding(NamedTuple, Generic[N]):
         return max(self.anybody, self.named.get(node, 0))
 
 
-class Grants(Generic[N]):
+class Grants[N: Hashable]:
     """The granter's side: its record of the grants it has issued."""
 
     def __init__(self, now_us: int) -> None:
@@ -98,7 +97,7 @@ class Grants(Generic[N]):
         return Outstanding(max(0, self._anybody_until - now_us), named)
 
 
-class LeaseExpiry(Generic[N]):
+class LeaseExpiry[N: Hashable]:
     """The writer's side: tracks how long a lease holder may still read without seeing a write."""
 
     def __init__(self, writers: Iterable[Quorum[N]], written_us: int) -> None:

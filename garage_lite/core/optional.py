@@ -119,7 +119,7 @@ def library_functions(file: str | None, *declared: tuple[str, str]) -> tuple[Any
     try:
         library = backend.load_library(file)
         functions = [library.load_function(ffi.typeof(kind), name) for name, kind in declared]
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None
     _LIBRARIES.append(library)
     return ffi, functions
@@ -457,7 +457,7 @@ def usable_cores() -> int:
     """Return the number of CPU cores that this process may use, or else those of the machine."""
     try:
         return len(os.sched_getaffinity(0))
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return os.cpu_count() or 1
 
 
@@ -465,7 +465,7 @@ def physical_memory_bytes() -> int:
     """Return the size of the machine's memory, or 0 if the system does not tell it."""
     try:
         return max(os.sysconf("SC_PHYS_PAGES"), 0) * os.sysconf("SC_PAGE_SIZE")
-    except (AttributeError, OSError, ValueError):
+    except AttributeError, OSError, ValueError:
         return 0
 
 

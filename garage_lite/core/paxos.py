@@ -29,7 +29,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.errors import (
@@ -39,7 +39,6 @@ from garage_lite.core.errors import (
     VersioningChanged,
 )
 
-T = TypeVar("T")
 Rows = tuple[tuple[bytes, bytes], ...]
 """Pairs of (row key, value)."""
 Merge = Callable[[bytes, bytes | None, bytes], bytes]
@@ -396,11 +395,11 @@ class Nack:
 
 PaxosRequest = Prepare | Accept | Learn | Pause
 PaxosResponse = Promises | Accepted | Nack | None
-Steps = Generator[PaxosRequest, PaxosResponse, T]
+type Steps[T] = Generator[PaxosRequest, PaxosResponse, T]
 
 
 @dataclass(frozen=True, slots=True)
-class PaxosResult(Generic[T]):
+class PaxosResult[T]:
     """The result of applying a change function to a quorum's state."""
 
     result: T
@@ -411,10 +410,10 @@ class PaxosResult(Generic[T]):
     voiding."""
 
 
-ChangeFunction = Callable[[QuorumState, Ballot], PaxosResult[T]]
+type ChangeFunction[T] = Callable[[QuorumState, Ballot], PaxosResult[T]]
 
 
-def decide_steps(
+def decide_steps[T](
     change: ChangeFunction[T], next_ballot: Callable[[Ballot], Ballot], rules: RegisterRules
 ) -> Steps[T]:
     """Run CASPaxos on a register, and return the change function's result once it is final.

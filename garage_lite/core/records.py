@@ -25,13 +25,11 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Final, NamedTuple, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.migrations.messages import CODES_MEMBER, json_members
 from garage_lite.core.text.coded import codes_in, with_codes
-
-R = TypeVar("R")
 
 _ALWAYS: Final = object()
 """Stands for the default of a field that is never left out."""
@@ -55,7 +53,7 @@ class _Field(NamedTuple):
     """Whether it has no default, so that a record without it is damaged."""
 
 
-def stored(
+def stored[R](
     always_written: str = "",
     *,
     transient: str = "",
@@ -92,7 +90,7 @@ def pack(record: Any) -> Any:
     return [*(value for _, value in values), *unknown]
 
 
-def unpack(kind: type[R], data: Any) -> R:
+def unpack[R](kind: type[R], data: Any) -> R:
     """Return the record, or the list or dict of records. Raises ValueError if `data` is damaged."""
     try:
         found: R = _unpack(kind, data, is_checked=False)

@@ -9,10 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
-from typing import Any, Final, TypeVar, overload
-
-T = TypeVar("T")
-U = TypeVar("U")
+from typing import Any, Final, overload
 
 CONCURRENCY_MAX: Final = 32
 """Low enough to leave most of a link's RPC slots to other callers."""
@@ -31,7 +28,7 @@ class TaskSet:
     def __len__(self) -> int:
         return len(self._tasks)
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work)
         self._tasks[task] = None
         task.add_done_callback(self._done)
@@ -85,11 +82,11 @@ async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
 
 
 @overload
-async def gather_or_cancel(
+async def gather_or_cancel[T, U](
     work: tuple[Coroutine[Any, Any, T], Coroutine[Any, Any, U]],
 ) -> tuple[T, U]: ...
 @overload
-async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, T]]) -> tuple[T, ...]: ...
+async def gather_or_cancel[T](work: Iterable[Coroutine[Any, Any, T]]) -> tuple[T, ...]: ...
 async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, Any]]) -> tuple[Any, ...]:
     """Run all coroutines concurrently and return their results. On the first error, cancel the
     others and raise it.
@@ -109,7 +106,7 @@ async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, Any]]) -> tuple[An
         await cancel_and_wait(*tasks)
 
 
-async def yielding(items: Iterable[T], per_turn: int = 200) -> AsyncIterator[T]:
+async def yielding[T](items: Iterable[T], per_turn: int = 200) -> AsyncIterator[T]:
     """Yield the items, and let other tasks run after every `per_turn` of them."""
     for number, item in enumerate(items, 1):
         yield item
@@ -133,7 +130,7 @@ class TimeSlice:
             self._loop.call_soon(setattr, self, "_until", None)
 
 
-async def map_bounded(
+async def map_bounded[T](
     work: Callable[..., Coroutine[Any, Any, T]], arguments: Sequence[tuple[Any, ...]]
 ) -> AsyncIterator[T]:
     """Yield `work(*each)` for each of `arguments`, in order, running them in concurrent batches.

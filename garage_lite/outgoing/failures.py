@@ -119,7 +119,7 @@ def retry_after_seconds(headers: Mapping[str, str]) -> int:
 
     try:
         pause = parsedate_to_datetime(text) - parsedate_to_datetime(headers.get("Date", ""))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return 0
     return max(0, min(int(pause.total_seconds()), RETRY_AFTER_SECONDS_MAX))
 

@@ -86,7 +86,7 @@ def certificates_in(content: bytes) -> str:
     check = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         check.load_verify_locations(cadata=pem or content)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         problem = "a certificate in it is damaged"
         raise ValueError(
             problem if found else "it has no certificate in PEM or DER format"

@@ -51,7 +51,7 @@ def _attempt(system: HostSystem, drive: str, is_active: bool) -> Reading:
         return Reading(
             Verdict.UNKNOWN if refused.code == "missing" else Verdict.FAILED, refused.message
         )
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return Reading(Verdict.FAILED, coded("smart.garbled", "smartctl's output can't be read"))
 
 

@@ -566,7 +566,7 @@ def _state(found: ExaminedStore, name: str, findings: Findings) -> bytes | None:
 def _remembered(found: ExaminedStore, findings: Findings) -> dict[bytes, KnownDirectory]:
     try:
         return decode_remembered(_state(found, _DIRECTORIES_STATE, findings))
-    except (NodeError, ValueError, TypeError):
+    except NodeError, ValueError, TypeError:
         findings.damage("node state", "data_directories", "it can't be read")
         return {}
 

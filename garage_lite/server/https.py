@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from aiohttp import web
 
@@ -43,8 +42,6 @@ from garage_lite.web.s3.service import S3Service
 from garage_lite.web.site.service import SiteContext, SiteService
 
 log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +161,7 @@ class PublicPorts:
         if http is not None:
             await http.stop()
 
-    async def _try_port(
+    async def _try_port[T](
         self, setting: str, last_error: str | None, start: Callable[[str], Awaitable[T]]
     ) -> tuple[T | None, str | None]:
         """Return the listener on the address of a setting, or else the error."""

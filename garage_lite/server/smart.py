@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.disk.fs.mounts import disk_mounts_text, drives_holding, io_count, mounts
 from garage_lite.core.disk.monitor import Disk, Disks
@@ -39,7 +39,6 @@ from garage_lite.system import environment
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 Ask = Callable[[str, bool], Awaitable[Reading]]
 """Reads a drive, given its name and whether it has just been used."""
 
@@ -175,7 +174,7 @@ class SmartWatcher:
             disk.note(DiskEvent.SMART_PASSED)
 
 
-async def _in_own_thread(call: Callable[..., T], *arguments: Any) -> T:
+async def _in_own_thread[T](call: Callable[..., T], *arguments: Any) -> T:
     """Make a call that may hang, without taking a thread that others need."""
     thread = ThreadPool(1, "smart")
     try:

@@ -159,7 +159,7 @@ def verifies(public_key: str, message: bytes, signature: bytes) -> bool:
     """The key and the signature are in hex. An empty key verifies nothing."""
     try:
         VerifyKey(bytes.fromhex(public_key)).verify(message, bytes.fromhex(signature.decode()))
-    except (BadSignatureError, ValueError):
+    except BadSignatureError, ValueError:
         return False
     return True
 

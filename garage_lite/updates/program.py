@@ -199,7 +199,7 @@ def find_node_process(program: str) -> NodeProcess | None:
     for name in filter(str.isdecimal, os.listdir("/proc")):
         try:
             environ, status = _environ(name), _status(name)
-        except (PermissionError, FileNotFoundError, ProcessLookupError):
+        except PermissionError, FileNotFoundError, ProcessLookupError:
             continue  # another user's process, or one that has exited
         archive = environ.get(_ARCHIVE, program)
         listens = int(status.get("SigCgt", "0"), 16) >> (RESTART_SIGNAL - 1) & 1

@@ -12,7 +12,7 @@ import logging
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core import errors
 from garage_lite.core.limits import KIB, MIB, THUMBNAIL_BYTES_MAX
@@ -25,8 +25,7 @@ from garage_lite.core.store.objects.thumbnails import NO_PICTURE, NO_SERVICE
 from garage_lite.core.tasks import TaskSet, gather_or_cancel
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
-Stream = tuple[AsyncGenerator[bytes, None], int]
+Stream = tuple[AsyncGenerator[bytes], int]
 HasLeft = Callable[[], bool]
 """Whether the client has gone. A server that cancels such a request needs none."""
 
@@ -94,7 +93,7 @@ class Converter:
                 return pieces, len(image)
         return None
 
-    async def _pieces(self, image: bytes) -> AsyncGenerator[bytes, None]:
+    async def _pieces(self, image: bytes) -> AsyncGenerator[bytes]:
         self._screens += 1
         try:
             yield b""  # From here on, closing the stream frees its place.
@@ -111,7 +110,7 @@ class Converter:
         if self.is_paused():
             raise errors.NotImplementedHere(NO_SERVICE)
 
-    async def _in_turn(self, work: Callable[[], Awaitable[T]], has_left: HasLeft) -> T:
+    async def _in_turn[T](self, work: Callable[[], Awaitable[T]], has_left: HasLeft) -> T:
         """Work that has begun outlasts its request, because the service stays busy with it."""
 
         async def run() -> T:

@@ -64,7 +64,7 @@ class _Connection:
         while self.unsent:
             try:
                 sent = self.socket.send(self.unsent[0][:SEND_BYTES])
-            except (BlockingIOError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantWriteError:
                 return False
             rest = self.unsent[0][sent:]
             self.unsent[:1] = [rest] if rest else []

@@ -33,7 +33,7 @@ MIB = 2**20
 def responds(url):
     try:
         urllib.request.urlopen(url, timeout=5).close()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     return True
 

@@ -148,7 +148,7 @@ class Proxy(NamedTuple):
     def is_serving(self):
         try:
             return all(self.request(name, "/")[0] < 500 for name in ("s3", "www", "console"))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
 

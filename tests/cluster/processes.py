@@ -172,7 +172,7 @@ class ClusterNode(NodeProcess):
             try:
                 connection.request("GET", "/")
                 return connection.getresponse().status > 0
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
     def _command(self) -> list[str]:

@@ -77,7 +77,7 @@ class World:
         self.files.mark(("putting", block))
         try:
             await put_files(self.store, [(block, [plain])], compress=True)
-        except (NodeError, OSError):
+        except NodeError, OSError:
             self.refused += 1
         else:
             self.files.mark(("acked", block))

@@ -97,6 +97,6 @@ def first_caught(name: str, seeds: range) -> int | None:
             try:
                 if World(seed, rules=rules).run().fault():
                     return seed
-            except (AssertionError, ValueError, OverflowError):
+            except AssertionError, ValueError, OverflowError:
                 return seed
     return None

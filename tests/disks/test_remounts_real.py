@@ -112,7 +112,7 @@ def running(tmp_path, monkeypatch):
 def try_upload(s3, key, content):
     try:
         s3.put_object(Bucket="photos", Key=key, Body=content)
-    except (BotoCoreError, ClientError):
+    except BotoCoreError, ClientError:
         return False
     return True
 

@@ -40,7 +40,7 @@ class Work:
                 if not self._act(client, name):
                     return
                 self.done.append(name)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             pass  # the power failed, so the request may or may not have been applied
         finally:
             client.close()

@@ -53,7 +53,7 @@ class Writer(threading.Thread):
         try:
             while not self.stopping.is_set():
                 self._step(self.random.choice(keys))
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             pass  # killed: both outcomes of the operation in flight remain valid
         finally:
             self.client.close()

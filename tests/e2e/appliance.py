@@ -124,7 +124,7 @@ class Appliance(NodeProcess):
             try:
                 connection.request("GET", "/login")
                 return connection.getresponse().status > 0
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
     # --- setup without a browser, for tests of later steps

@@ -91,7 +91,7 @@ def test_hostile_visitors(opened: SimPrivilegedService, monkeypatch: pytest.Monk
     for content in (b"", b"\0" * 100, b"GET / HTTP/1.1\r\n\r\n", b"x" * REQUEST_BYTES_MAX * 9):
         try:
             answer = opened.raw(content)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             continue  # the request was so long that the server disconnected
         assert json.loads(answer)["refused"] == "malformed"
     with socket.socket(socket.AF_UNIX) as hasty:

@@ -93,7 +93,7 @@ class Writer(ClientThread):
     def step(self) -> None:
         try:
             self._write(f"{self.name}/{self.rounds}")
-        except (OSError, http.client.HTTPException, ServerError):
+        except OSError, http.client.HTTPException, ServerError:
             if not self.is_kill_due:
                 raise
             self._ending.set()

@@ -79,7 +79,7 @@ def has_ended(process: int) -> bool:
     """
     try:
         status = Path(f"/proc/{process}/status").read_text()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
     return "\nState:\tZ" in status and "\nThreads:\t1\n" in status
 
@@ -256,7 +256,7 @@ class NodeProcess:
             try:
                 connection.request("GET", "/")
                 return connection.getresponse().status > 0
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
 

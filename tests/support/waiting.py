@@ -67,5 +67,5 @@ async def until_async(
 def _source(condition: Callable[[], Any]) -> str:
     try:
         return inspect.getsource(condition).strip()
-    except (OSError, TypeError):  # a built-in or a partial function
+    except OSError, TypeError:  # a built-in or a partial function
         return repr(condition)

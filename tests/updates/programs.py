@@ -194,7 +194,7 @@ class ProgramNode(NodeProcess):
             try:
                 with urlopen(f"http://127.0.0.1:{self.admin_port}/metrics", timeout=5) as page:
                     return found(rb'garage_build_info\{.*,version="([^"]+)"', page.read())
-            except (OSError, http.client.HTTPException):  # no listener is open yet
+            except OSError, http.client.HTTPException:  # no listener is open yet
                 return None
 
         return until(version, pause=0.05, log=self.log_tail)

@@ -240,7 +240,7 @@ class S3World(World):
             try:
                 await self._wire.send(data)
                 answer = await self._wire.answer(method)
-            except (OSError, asyncio.IncompleteReadError):
+            except OSError, asyncio.IncompleteReadError:
                 self._hang_up()
                 if attempt:
                     raise

@@ -124,7 +124,7 @@ def ask_passphrase(address: str) -> str:
 def prompt_passphrase(prompt: str) -> str:
     try:
         text = getpass.getpass(printable(prompt))
-    except (EOFError, UnicodeError):
+    except EOFError, UnicodeError:
         text = ""
     if not text:
         raise CommandFailed("No passphrase was given.")

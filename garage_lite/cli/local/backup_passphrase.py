@@ -67,7 +67,7 @@ async def _is_scheduled(context: Context, address: str) -> bool:
 
     try:
         scheduled = await with_node(addresses, context)
-    except (CommandFailed, GarageLiteError):
+    except CommandFailed, GarageLiteError:
         if address.startswith(FRIEND_PREFIX) or context.flags.rpc_host is not None:
             raise
         return False  # There is no node here, or it is stopped.

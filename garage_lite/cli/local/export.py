@@ -334,7 +334,7 @@ async def _blocks_of_node(context: Context, stack: contextlib.AsyncExitStack) ->
     """Return None if the node can't be reached, which is normal when it is stopped."""
     try:
         client, _ = await stack.enter_async_context(open_client(context))
-    except (CommandFailed, GarageLiteError):
+    except CommandFailed, GarageLiteError:
         return None
     return partial(read_block, client)
 

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
         PurgeBucketWritesRequest,
         RestoreBucketRequest,
     )
-
-Job = TypeVar("Job", bound="BucketJobStatus")
 
 
 async def restore(context: Context, api: Api) -> None:
@@ -221,7 +219,7 @@ def _time(option: str, text: str) -> str:
     return moment.isoformat(timespec="milliseconds")
 
 
-async def wait_for_job(
+async def wait_for_job[Job: "BucketJobStatus"](
     api: Api, listing: Call[list[Job]], job: Job, progress: Callable[[Job], str], **on_ctrl_c: Any
 ) -> Job:
     """Show a job's warnings, and its progress until it ends. Return its final state.
@@ -238,7 +236,7 @@ async def wait_for_job(
     return job
 
 
-async def _refresh(api: Api, listing: Call[list[Job]], job: Job) -> Job:
+async def _refresh[Job: "BucketJobStatus"](api: Api, listing: Call[list[Job]], job: Job) -> Job:
     for found in await api.call(listing):
         if found["id"] == job["id"]:
             return found

@@ -24,7 +24,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.records import pack
 from garage_lite.core.text.normalize import printable
 from garage_lite.services.backup.host import Host, is_within
-from garage_lite.web.admin.api import NodeCall, Response, ops
+from garage_lite.web.admin.api import NodeCall, ops
 from garage_lite.web.console.state.disk_job import DiskJob, DiskStep
 
 if TYPE_CHECKING:
@@ -141,7 +141,7 @@ def go_back(context: Context, source: str | None, disk: str) -> None:
     disk_jobs.print_outcome(job)
 
 
-async def ask_node(context: Context, call: NodeCall[Response]) -> MultiResponse[Response]:
+async def ask_node[Response](context: Context, call: NodeCall[Response]) -> MultiResponse[Response]:
     """Connect anew, because garage.toml may have changed since `context` has read it."""
     fresh = Context(context.values, context.environ)
     return await with_node(lambda _, api: api.on_nodes(call, False), fresh)

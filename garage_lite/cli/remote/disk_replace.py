@@ -36,7 +36,7 @@ from garage_lite.core.tasks import in_background
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.host import Host, is_within
-from garage_lite.web.admin.api import NodeCall, Response, ops
+from garage_lite.web.admin.api import NodeCall, ops
 from garage_lite.web.console.state.disk_job import (
     LOSS_NOTE_NAME,
     DiskJob,
@@ -298,7 +298,7 @@ class _OwnersNode:
     async def resume(self) -> None:
         await asyncio.Event().wait()  # The command's next run continues.
 
-    async def call_node(self, call: NodeCall[Response]) -> Response | None:
+    async def call_node[Response](self, call: NodeCall[Response]) -> Response | None:
         try:
             answers, self.absence = await disk_appliance.ask_node(self._context, call), ""
         except (GarageLiteError, CommandFailed) as error:

@@ -9,7 +9,7 @@ from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
-from garage_lite.web.admin.api import Response, ops
+from garage_lite.web.admin.api import ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.common import MultiResponse
@@ -44,7 +44,7 @@ async def acknowledge(context: Context, api: Api) -> int:
     return 0
 
 
-def _successes(responses: MultiResponse[Response]) -> dict[str, Response]:
+def _successes[Response](responses: MultiResponse[Response]) -> dict[str, Response]:
     if not responses["success"]:
         raise CommandFailed(next(iter(responses["error"].values()), "No node answered."))
     return responses["success"]

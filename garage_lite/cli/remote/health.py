@@ -15,7 +15,7 @@ from garage_lite.core.health.file_systems import Risk
 from garage_lite.core.health.kinds import HealthCondition, kind_named
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.text.normalize import printable
-from garage_lite.web.admin.api import Operation, Response, ops
+from garage_lite.web.admin.api import Operation, ops
 from garage_lite.web.admin.handlers.durability import file_system_text, zone_warning_text
 from garage_lite.web.admin.handlers.event_messages import (
     notice_text,
@@ -37,7 +37,9 @@ if TYPE_CHECKING:
 LANGUAGE = "en"
 
 
-async def with_details(api: Api, operation: Operation[ProblemParameters, Response]) -> Response:
+async def with_details[Response](
+    api: Api, operation: Operation[ProblemParameters, Response]
+) -> Response:
     """List the problems or the events. A node of version 0.6.0 has to be asked for all of them."""
     return await api.call(operation({"details": True}))
 

@@ -33,7 +33,7 @@ from garage_lite.services.provisioning.applying import Applier
 from garage_lite.services.provisioning.declaration import Declaration
 from garage_lite.services.provisioning.minio_archive import ARCHIVE_BYTES_MAX, read_archive
 from garage_lite.units import format_size
-from garage_lite.web.admin.api import Call, Response, ops
+from garage_lite.web.admin.api import Call, ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.imports import (
@@ -423,7 +423,7 @@ async def import_users(api: Api, path: str, request: StartImportRequest) -> Impo
     }
 
 
-async def _call(api: Api, call: Call[Response]) -> Response:
+async def _call[Response](api: Api, call: Call[Response]) -> Response:
     try:
         return await api.call(call)
     except CommandFailed as error:

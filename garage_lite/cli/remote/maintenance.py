@@ -19,7 +19,7 @@ from garage_lite.core.text.documents import json_problem, repair_json
 from garage_lite.core.text.normalize import decode_text, printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
-from garage_lite.web.admin.api import NodeCall, Response, ops
+from garage_lite.web.admin.api import NodeCall, ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.common import MultiResponse
@@ -299,7 +299,7 @@ async def worker_set(context: Context, api: Api) -> None:
     _print_failures(responses)
 
 
-async def _on_nodes(
+async def _on_nodes[Response](
     context: Context, api: Api, call: NodeCall[Response]
 ) -> MultiResponse[Response]:
     """Call an operation on the nodes that the command line selects."""
@@ -307,7 +307,7 @@ async def _on_nodes(
     return await api.on_nodes(call, values["all_nodes"], node=values["node"])
 
 
-def _print_failures(responses: MultiResponse[Response]) -> None:
+def _print_failures[Response](responses: MultiResponse[Response]) -> None:
     """Print each node's error, and raise CommandFailed if no node succeeded.
 
     As in Garage, the command does not fail if only some nodes are unreachable.
@@ -319,7 +319,7 @@ def _print_failures(responses: MultiResponse[Response]) -> None:
         _check_all(responses)
 
 
-def _check_all(responses: MultiResponse[Response]) -> None:
+def _check_all[Response](responses: MultiResponse[Response]) -> None:
     if responses["error"]:
         raise CommandFailed(f"{format_count(len(responses['error']), 'node')} returned an error")
 
@@ -359,7 +359,7 @@ def _compacted(sizes: LocalCompactMetadataResponse) -> str:
     return result
 
 
-async def _run_on_nodes(
+async def _run_on_nodes[Response](
     context: Context,
     api: Api,
     call: NodeCall[Response],

@@ -104,7 +104,7 @@ def _node_key(context: Context) -> NodeKey | None:
         return None
     try:
         return load_node_key(LocalFiles(), context.config.metadata_dir)
-    except (OSError, DataDirError):
+    except OSError, DataDirError:
         return None
 
 

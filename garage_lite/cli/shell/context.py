@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.cli.shell.command import JSON
 from garage_lite.cli.shell.json_output import JsonOutput
@@ -13,13 +13,12 @@ from garage_lite.cli.shell.parse import Values
 from garage_lite.config import Config, embedded, find_config_file, load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import ConfigError
-from garage_lite.web.admin.api import Call, NodeCall, Operation, Response, ops
+from garage_lite.web.admin.api import Call, NodeCall, Operation, ops
 
 if TYPE_CHECKING:
     from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
     from garage_lite.web.admin.api.common import MultiResponse
 
-Row = TypeVar("Row", bound=Mapping[str, Any])
 
 PAGE_ROWS: Final = 10_000
 """Rows in one page of a list. Such a page fits an RPC message."""
@@ -40,7 +39,7 @@ class Api:
         self.node = node
         """The hex id of the connected node."""
 
-    async def call(
+    async def call[Response](
         self, call: Call[Response], seconds: float = CALL_SECONDS, *, named: bool = True
     ) -> Response:
         """Call an operation and return its response. See `call_by_name`."""
@@ -77,7 +76,9 @@ class Api:
             prefix = f"{operation} returned " if named else ""
             raise CommandFailed(f"{prefix}{shown}: {message}") from error
 
-    async def list_all(self, operation: Operation[Any, list[Row]]) -> list[Row]:
+    async def list_all[Row: Mapping[str, Any]](
+        self, operation: Operation[Any, list[Row]]
+    ) -> list[Row]:
         """Return all rows of a paginated list. Each page starts with the last row of the previous
         page."""
         rows = await self.call(operation({"limit": PAGE_ROWS}))
@@ -92,7 +93,9 @@ class Api:
         """Look up a bucket by global alias, id or id prefix."""
         return await self.call(ops.GetBucketInfo({"search": pattern}))
 
-    async def on_node(self, call: NodeCall[Response], *, node: str | None = None) -> Response:
+    async def on_node[Response](
+        self, call: NodeCall[Response], *, node: str | None = None
+    ) -> Response:
         """Call a per-node operation on one node and return its response. See `on_nodes` for
         `node`."""
         responses = await self.on_nodes(call, False, node=node)
@@ -102,7 +105,7 @@ class Api:
             return response
         raise CommandFailed(f"{call.name}: no node answered")
 
-    async def on_nodes(
+    async def on_nodes[Response](
         self,
         call: NodeCall[Response],
         all_nodes: bool,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.cli.shell.progress import LOG_SECONDS, ProgressLine, ProgressLog
@@ -13,14 +13,12 @@ from garage_lite.cli.shell.terminal import is_terminal
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.text.normalize import printable
 
-J = TypeVar("J")
-
 _PAUSE_GROWTH: Final = 1.03
 """Small, because the last pause adds to the time of a short job."""
 _PAUSE_SECONDS_MAX: Final = 0.5
 
 
-async def follow(
+async def follow[J](
     first: J | Awaitable[J],
     is_running: Callable[[J], bool],
     refresh: Callable[[J], Awaitable[J]],

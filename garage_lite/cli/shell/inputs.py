@@ -5,20 +5,18 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextlib import redirect_stdout
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed
 from garage_lite.core.text.normalize import decode_or_guess
 from garage_lite.units import decimal_point_warning, parse_size
-
-T = TypeVar("T")
 
 _CERTIFICATE_BYTES_MAX: Final = 64 * 1024
 _TEXT_BYTES_MAX: Final = 60_000
 _SWITCH: Final = {"on": True, "yes": True, "true": True, "off": False, "no": False, "false": False}
 
 
-def parsed(parse: Callable[[str], T], text: str, prefix: str = "", suffix: str = "") -> T:
+def parsed[T](parse: Callable[[str], T], text: str, prefix: str = "", suffix: str = "") -> T:
     """Parse a value. A ValueError becomes a CommandFailed with `prefix` and `suffix`."""
     try:
         return parse(text)

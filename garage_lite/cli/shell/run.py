@@ -10,7 +10,7 @@ import importlib
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from garage_lite.cli.shell.command import Option, Positional
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -19,8 +19,6 @@ from garage_lite.cli.shell.terminal import print_error
 from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.system import find_certificate_authorities
-
-T = TypeVar("T")
 
 
 def expand_paths(values: Values, arguments: Iterable[Option | Positional]) -> None:
@@ -55,7 +53,7 @@ def run(target: str, values: Values, environ: Mapping[str, str], parser: Parser)
         return 1
 
 
-async def with_node(function: Callable[[Context, Api], Awaitable[T]], context: Context) -> T:
+async def with_node[T](function: Callable[[Context, Api], Awaitable[T]], context: Context) -> T:
     """Connect to the node that the context selects, call `function` and return its result.
 
     Raises CommandFailed or GarageLiteError.

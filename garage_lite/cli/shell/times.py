@@ -38,7 +38,7 @@ def parse_time(text: str, now: datetime) -> datetime:
         return now - timedelta(milliseconds=parse_duration_ms(span))
     except _Unclear:
         raise
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise ValueError(f"{text!r} is not a valid time; use for example {_EXAMPLES}") from None
 
 
@@ -76,7 +76,7 @@ def _zone(name: str, now: datetime) -> tzinfo:
             return local.tzinfo
     try:
         return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise _Unclear(
             f"the time zone {name!r} is unknown; use UTC, an offset such as +01:00,"
             " or a name such as Europe/Paris"

@@ -45,7 +45,7 @@ class LocationReadAhead:
             if value := self._get(location_row(block)):
                 at, self._ahead = decode_location(value), {}
                 for keys, values in self._scan(record_row(at.pack, at.offset + 1), _END):
-                    self._ahead.update(map(decode_record, keys, values))
+                    self._ahead.update(map(decode_record, keys, values, strict=True))
                     if len(self._ahead) >= RECORDS or not keys:
                         break
         except StorageFailed:

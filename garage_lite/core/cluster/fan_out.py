@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumRound
@@ -22,8 +22,6 @@ from garage_lite.core.quorum import QuorumResult
 GRACE_SECONDS: Final = 0.1
 """How long to wait for the remaining replicas after a quorum has responded."""
 
-T = TypeVar("T")
-
 
 class FanOut:
     """Fans out requests from one node. The node's own response is produced locally, without a
@@ -34,7 +32,7 @@ class FanOut:
         self._layout = layout
         self._cluster = cluster
 
-    async def query(
+    async def query[T](
         self,
         sets_of: Callable[[Lookup], Sequence[NodeSet | None]],
         request: Callable[[NodeId, int], Awaitable[T]],
@@ -62,7 +60,7 @@ class FanOut:
             await self._tables.pull_layout(stale[0])
         return quorum_round.responses
 
-    async def _round(
+    async def _round[T](
         self,
         sets: Sequence[NodeSet],
         request: Callable[[NodeId, int], Awaitable[T]],

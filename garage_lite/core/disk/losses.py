@@ -65,7 +65,7 @@ def _read(files: Files, metadata_dir: str, now_ms: int) -> _Stored:
         try:
             with closing(files.open(path, OpenMode.READ)) as file:
                 copies[offset] = decode_copy(file.read_at(offset, COPY_BYTES))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return _Stored(0, (), _OFFSETS)
         except (OSError, StorageFailed) as error:
             problem = f"{path} can't be read: {error}"

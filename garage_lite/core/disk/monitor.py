@@ -14,7 +14,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from contextlib import closing, suppress
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from blake3 import blake3
 
@@ -46,7 +46,6 @@ from garage_lite.core.text.coded import coded
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 DISK_ERRNOS: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG})
 """Errors that mean that the disk or its file system is damaged."""
@@ -218,7 +217,7 @@ class Disk:
         if self.is_stalled:
             raise self.not_responding()
 
-    async def run(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def run[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Like `asyncio.to_thread`, but on this disk's own threads. Raises DiskNotResponding.
 
         A function that was given up ends before another is accepted, so a caller's lock still
@@ -230,7 +229,7 @@ class Disk:
         )
         return await self._runs.result(job, must_finish=False)
 
-    def call(self, function: Callable[..., T], *arguments: Any) -> T:
+    def call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a blocking function as an operation of this disk.
 
         One that can take long on a working disk must use `MonitoredFiles`, whose calls count as
@@ -243,7 +242,7 @@ class Disk:
         finally:
             self.operations.pop(thread, None)
 
-    async def wait(self, job: asyncio.Future[T]) -> T:
+    async def wait[T](self, job: asyncio.Future[T]) -> T:
         """Return the result of a thread's job, or raise DiskNotResponding once the disk has
         stalled. A job that has not begun is then dropped, and one that has may still take effect.
         """
@@ -259,7 +258,7 @@ class Disk:
         """When a caller that waits for this disk should look at `is_stalled` again."""
         return max(0.01, STALL_SECONDS - self.oldest_operation_seconds)
 
-    def call_briefly(self, call: Callable[[], T]) -> T:
+    def call_briefly[T](self, call: Callable[[], T]) -> T:
         """Make a blocking call for code on the event loop that can't await it.
 
         Raises DiskUnavailable if the disk is slow or becomes slow, so the loop waits only once.

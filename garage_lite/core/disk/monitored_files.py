@@ -9,13 +9,11 @@ import asyncio
 import errno
 from collections.abc import Callable, Sequence
 from threading import get_ident
-from typing import Any, TypeVar
+from typing import Any
 
 from garage_lite.core.disk.monitor import Disk, Disks
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.ports import Buffer, File, Files, OpenMode, VolumeState
-
-T = TypeVar("T")
 
 
 class MonitoredFiles:
@@ -33,7 +31,7 @@ class MonitoredFiles:
                 return disk
         return None
 
-    def observe(
+    def observe[T](
         self, disk: Disk | None, is_write: bool, call: Callable[..., T], *arguments: Any
     ) -> T:
         """Make a blocking call as an operation of `disk`."""
@@ -119,7 +117,7 @@ class MonitoredFiles:
         self._files.sync_file_system(path)  # It can take minutes on a working disk.
 
 
-async def run_on_disk(files: Files, path: str, function: Callable[..., T], *arguments: Any) -> T:
+async def run_on_disk[T](files: Files, path: str, function: Callable[..., T], *arguments: Any) -> T:
     """Call a function that blocks on `path`, with `Disk.run` if `files` monitor its disk.
 
     A disk that is not responding raises OSError, like any other fault of the function's calls.

@@ -15,7 +15,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.refcount import live_count
 from garage_lite.core.disk.fs.atomic import make_directory_durably
@@ -50,8 +50,6 @@ SET_ASIDE_MAX: Final = 8
 _STORE: Final = "metalog"
 _CACHE_BYTES: Final = 128 * KIB
 _UNKNOWN_STORE_ID: Final = bytes(16)
-
-T = TypeVar("T")
 
 
 def set_aside_path(metadata_dir: str, name: str) -> str:
@@ -218,7 +216,7 @@ class SetAsideRows:
         while self._opened:
             self._opened.popitem()[1].close()
 
-    async def _run(self, function: Callable[..., T], *arguments: object) -> T:
+    async def _run[T](self, function: Callable[..., T], *arguments: object) -> T:
         try:
             return await self._disk.run(function, *arguments)
         except OSError as error:

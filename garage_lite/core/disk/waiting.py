@@ -12,7 +12,7 @@ import asyncio
 import logging
 from concurrent.futures import Executor
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from garage_lite.core.errors import DiskNotResponding, DiskUnavailable, NodeError
 from garage_lite.core.executor import ThreadPool
@@ -20,7 +20,6 @@ from garage_lite.core.health.disks import DiskEvent
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 WATCH_SECONDS: Final = 0.5
 """How often the state of a disk is checked while a caller waits for it."""
@@ -67,7 +66,7 @@ class JobWatch:
         if self.is_stalled:
             raise self.refusal()
 
-    async def result(self, job: asyncio.Future[T], *, must_finish: bool) -> T:
+    async def result[T](self, job: asyncio.Future[T], *, must_finish: bool) -> T:
         """Return a job's result, or abandon the job and raise an error once its disk has stalled.
 
         A cancelled caller cancels the job. With `must_finish`, it first waits for the job or the

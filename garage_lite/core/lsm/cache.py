@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import Generic, TypeVar
-
-V = TypeVar("V")
 
 
-class ByteCache(Generic[V]):
+class ByteCache[V]:
     """An LRU cache with int or bytes keys. The caller supplies the size of each value."""
 
     def __init__(self, bytes_max: int) -> None:

@@ -69,7 +69,7 @@ def block_at(view: memoryview, offset: int) -> FoundBlock | None:
     try:
         prefix, suffixes, values = content
         keys = [prefix + suffix for suffix in suffixes]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return FoundBlock(offset, end, keys, values) if keys else None
 
@@ -85,7 +85,7 @@ def _unzipped(view: memoryview, begin: int) -> tuple[Any, int] | None:
                 end = start + len(piece) - len(stream.unused_data)
                 content = msgpack.unpackb(b"".join(plain), raw=False, use_list=False)
                 return content, end
-    except (zstandard.ZstdError, ValueError, msgpack.UnpackException):
+    except zstandard.ZstdError, ValueError, msgpack.UnpackException:
         pass
     return None
 
@@ -100,7 +100,7 @@ def _unpacked_plain(view: memoryview, begin: int) -> tuple[Any, int] | None:
             except msgpack.OutOfData:
                 continue
             return content, begin + unpacker.tell()
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         pass
     return None
 
@@ -151,7 +151,7 @@ class SSTableCheck:
             length, crc = decode_trailer(bytes(view[-TRAILER_BYTES:]))
             start = max(0, len(view) - TRAILER_BYTES - length)
             return decode_footer(bytes(view[start : start + length]), crc, number)
-        except (DamagedRow, ValueError, TypeError, IndexError, msgpack.UnpackException):
+        except DamagedRow, ValueError, TypeError, IndexError, msgpack.UnpackException:
             self.problems.append("its footer can't be read")
             return None
 

@@ -98,7 +98,7 @@ def read_record(data: Buffer, offset: int, generation: int) -> WalRecord | None:
         return None
     try:
         rows = msgpack.unpackb(view[offset + HEADER_BYTES : end], raw=False, use_list=True)
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         return None
     if not isinstance(rows, list) or kind not in (ROWS, DROP):
         return None

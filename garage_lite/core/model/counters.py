@@ -32,7 +32,9 @@ class Counters(NamedTuple):
     """Non-multipart uploads in progress."""
 
     def plus(self, change: Counters) -> Counters:
-        return Counters(*[total if total > 0 else 0 for total in map(add, self, change)])
+        return Counters(
+            *[total if total > 0 else 0 for total in map(add, self, change, strict=True)]
+        )
 
     def encode(self) -> bytes:
         return encode(TAG, list(self))

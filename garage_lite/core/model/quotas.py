@@ -51,10 +51,10 @@ class Footprint(NamedTuple):
     markers: int = 0
 
     def plus(self, other: Footprint) -> Footprint:
-        return Footprint._make(map(add, self, other))
+        return Footprint._make(map(add, self, other, strict=True))
 
     def minus(self, other: Footprint) -> Footprint:
-        return Footprint._make(map(sub, self, other))
+        return Footprint._make(map(sub, self, other, strict=True))
 
 
 def row_bytes(key_bytes: int, value_bytes: int) -> int:

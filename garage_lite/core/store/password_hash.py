@@ -13,7 +13,7 @@ import re
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from nacl.exceptions import CryptoError
 from nacl.pwhash import argon2id
@@ -23,8 +23,6 @@ from garage_lite.core.heap import give_back_free_memory
 from garage_lite.core.limits import KIB, MIB, SLOW_HASH_BYTES, SLOW_HASHES_MAX
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.tasks import TaskSet
-
-T = TypeVar("T")
 
 NEW_HASH_BYTES: Final = 12 * MIB
 """Earlier releases made hashes with SLOW_HASH_BYTES, which did not always fit the memory budget of
@@ -49,7 +47,7 @@ def before_each_hash(prepare: Callable[[], Awaitable[None]]) -> Iterator[None]:
         _PREPARATIONS.remove(prepare)
 
 
-def one_at_a_time(work: Callable[[], T]) -> T:
+def one_at_a_time[T](work: Callable[[], T]) -> T:
     """Run a slow hash in this thread, once no other thread of the process is running one.
 
     libsodium maps new memory for it, so it cannot reuse what transfers have left free in the heap.
@@ -59,7 +57,7 @@ def one_at_a_time(work: Callable[[], T]) -> T:
         return work()
 
 
-def between_slow_hashes(work: Callable[[], T]) -> T:
+def between_slow_hashes[T](work: Callable[[], T]) -> T:
     """Run brief `work` in this thread while no slow hash runs. It is for large allocations, which
     would take back the memory that the heap has returned for the hash."""
     with _HASHING:
@@ -94,19 +92,19 @@ class PasswordHasher:
             raise StorageFailed("a token's hash has a format that this version does not support")
         return await self._run_queued(partial(_matches, secret, hashed))
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Run `work` in the hashing queue and return its result. It may use at most SLOW_HASH_BYTES
         of memory."""
         return await self._run_queued(work)
 
-    async def _run_queued(self, work: Callable[[], T]) -> T:
+    async def _run_queued[T](self, work: Callable[[], T]) -> T:
         if len(self._running) >= SLOW_HASHES_MAX:
             raise TooBusy
         task = self._running.spawn(self._within_budget(work))
         # The caller may be cancelled. The thread keeps running, so its memory must stay reserved.
         return await asyncio.shield(task)
 
-    async def _within_budget(self, work: Callable[[], T]) -> T:
+    async def _within_budget[T](self, work: Callable[[], T]) -> T:
         async with self._lock:
             reservation = self._budget.reservation(lambda: None)
             try:

@@ -86,7 +86,7 @@ class Usage(NamedTuple):
     deleted_bytes: int = 0
 
     def plus(self, other: Iterable[int]) -> Usage:
-        return Usage._make(map(add, self, other))
+        return Usage._make(map(add, self, other, strict=True))
 
 
 def sum_of(values: Iterable[bytes]) -> Usage:
@@ -245,11 +245,13 @@ class IndexChanges:
                 self._rows[was.row[0]] = None
             if now.row is not None:
                 self._rows[now.row[0]] = now.row[1]
-        change = now.usage if was is _NOTHING else list(map(sub, now.usage, was.usage))
+        change = now.usage if was is _NOTHING else list(map(sub, now.usage, was.usage, strict=True))
         if any(change):
             folder = name[: name.rfind(b"/") + 1]
             earlier = self._folders.get(folder)
-            self._folders[folder] = list(map(add, earlier, change)) if earlier else change
+            self._folders[folder] = (
+                list(map(add, earlier, change, strict=True)) if earlier else change
+            )
 
     def rows(self) -> list[tuple[bytes, bytes | None]]:
         found = list(self._rows.items())
@@ -257,7 +259,7 @@ class IndexChanges:
             stored = self._view.get(key := self._base + FOLDER + folder)
             if stored is not None and len(stored) != _USAGE.size:
                 raise StorageFailed("a row of the file index can't be read")
-            total = list(map(add, _USAGE.unpack(stored), change) if stored else change)
+            total = list(map(add, _USAGE.unpack(stored), change, strict=True) if stored else change)
             if min(total) < 0:
                 raise StorageFailed("the file index counts less than a folder has lost")
             found.append((key, _USAGE.pack(*total) if any(total) else None))

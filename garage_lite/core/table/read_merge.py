@@ -11,7 +11,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from garage_lite.core.model.counters import Counters
 from garage_lite.core.model.objects import (
@@ -32,8 +32,6 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.specs import merge_rows
-
-Name = TypeVar("Name")
 
 
 class SkippedRange(NamedTuple):
@@ -78,7 +76,7 @@ class ReadResponse(NamedTuple):
         return self[:3] == other[:3] and self.gaps == other.gaps
 
 
-class MergedRead(NamedTuple, Generic[Name]):
+class MergedRead[Name](NamedTuple):
     rows: dict[bytes, bytes]
     """The merged rows, unordered. Tombstones are included; superseded versions are not."""
     covered_to: bytes | None
@@ -97,7 +95,7 @@ class MergedRead(NamedTuple, Generic[Name]):
     """The ranges in which summaries differ. The result says nothing about them."""
 
 
-def merge_responses(
+def merge_responses[Name](
     responses: Mapping[Name, ReadResponse], start: bytes | None = None
 ) -> MergedRead[Name]:
     """Merge one or more responses.
@@ -118,7 +116,7 @@ def merge_responses(
     return MergedRead(rows, first.covered_to, {}, undecided, inline, first.gaps, acceptors)
 
 
-def _merge_differing(
+def _merge_differing[Name](
     responses: Mapping[Name, ReadResponse], start: bytes | None, inline: Mapping[bytes, bytes]
 ) -> MergedRead[Name]:
     """Merge responses row by row, and list the rows that each replica lacks."""
@@ -188,7 +186,7 @@ def _undecided(
     )
 
 
-def _acceptors(
+def _acceptors[Name](
     responses: Mapping[Name, ReadResponse], undecided: frozenset[bytes]
 ) -> frozenset[Name]:
     if not undecided:

@@ -6,12 +6,10 @@ Values are the encoded rows of core/model. The rules of each table are in specs.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from garage_lite.core.limits import TRANSACTION_BYTES_MAX
 from garage_lite.core.model.rowkeys import TABLE_AT, Table
-
-T = TypeVar("T")
 
 
 class Update(NamedTuple):
@@ -65,7 +63,7 @@ def is_catalog(key: bytes) -> bool:
     return key[TABLE_AT] < Table.OBJECT
 
 
-def bounded_parts(items: Iterable[T], size_of: Callable[[T], int]) -> list[list[T]]:
+def bounded_parts[T](items: Iterable[T], size_of: Callable[[T], int]) -> list[list[T]]:
     """Split items into parts that each fit into a transaction, and keep their order.
 
     A fixed number of rows may be too large, because an imported version can have large headers.

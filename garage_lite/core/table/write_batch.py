@@ -76,7 +76,7 @@ class WriteBatch:
     def count(self, bucket: BucketId, change: Counters) -> None:
         before = self.counters.get(bucket)
         if before is not None:
-            change = Counters(*map(add, before, change))
+            change = Counters(*map(add, before, change, strict=True))
         self.counters[bucket] = change
 
     def cascade(self, bucket: BucketId, removed: bytes, kind: bytes, cause: bytes) -> None:

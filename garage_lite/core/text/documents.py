@@ -114,7 +114,7 @@ def repair_json(text: str) -> str:
 def _is_json(text: str) -> bool:
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 
@@ -128,7 +128,7 @@ def json_problem(error: Exception) -> str:
             json.loads(re.sub(_JSON_TOKEN, _repair, error.doc))
     except json.JSONDecodeError as remaining:
         error = remaining  # The first error may be one that `repair_json` would have repaired.
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass
     before, after = error.doc[: error.pos], error.doc[error.pos :]
     cause = error.msg.removesuffix(" at")

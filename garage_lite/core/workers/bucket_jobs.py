@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
 from garage_lite.core.hlc import too_far_ahead
@@ -34,7 +34,6 @@ from garage_lite.core.workers.runtime.runner import WorkerRunner
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 RUNNING_MAX: Final = 4
 """Maximum jobs, previews included, that run on one node at a time."""
@@ -182,7 +181,7 @@ class BucketJob(ABC):
         for action in ("restored", "replaced") if replaces else ("restored",):
             self.tally(action).add(key, size)
 
-    async def step(self, step: Callable[[], Awaitable[T]], attempts: int) -> T:
+    async def step[T](self, step: Callable[[], Awaitable[T]], attempts: int) -> T:
         """Take a step, unless the job is canceled. Repeat it while it raises Unavailable."""
         await asyncio.sleep(0)  # The reads of a single node may never wait.
         while True:

@@ -254,7 +254,7 @@ class PurgeJob(BucketJob):
         )
         try:
             await rename(self.services.objects.storage, request)
-        except (CallerError, DiskFull):
+        except CallerError, DiskFull:
             self.report.add_failure(key, f"It can't be renamed back to {old_name}.")
 
     def _has_taken_name(self, renamed: ObjectVersion, at_old_name: ObjectVersion) -> bool:

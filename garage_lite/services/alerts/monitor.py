@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import Observations, conditions
@@ -33,7 +33,6 @@ from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 CHECK_INTERVAL_SECONDS: Final = 30.0
 OBSERVE_SECONDS: Final = 10.0
@@ -42,7 +41,7 @@ DISK_DELAY_SECONDS: Final = 3.0
 """The time from a change of a disk's state to the check. One fault often has several effects."""
 
 
-class _SingleTask(Generic[T]):
+class _SingleTask[T]:
     """Work that may hang, and of which at most one task exists."""
 
     def __init__(self, work: Callable[[], Coroutine[Any, Any, T]]) -> None:

@@ -62,7 +62,7 @@ def format_utc(at_ms: int) -> str:
     """The text is exact, so that it selects its generation if it is passed to --to."""
     try:
         moment = datetime.datetime.fromtimestamp(at_ms // 1000, datetime.UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return f"{at_ms} ms after 1970"
     fraction = f".{at_ms % 1000:03}" if at_ms % 1000 else ""
     return f"{moment:%Y-%m-%dT%H:%M:%S}{fraction}Z"
@@ -255,7 +255,7 @@ async def prune_repository(
         min(count + 1, UNREADABLE_RUNS_MAX) if at in damage else 0 for at, count in enumerate(runs)
     ]
     if rewrite and counted != runs:
-        changed = tuple(map(_with_unreadable_runs, generations, counted))
+        changed = tuple(map(_with_unreadable_runs, generations, counted, strict=True))
         await repository.commit(replace(repository.root, generations=changed))
     if doubted := [at for at in damage if runs[at] < UNREADABLE_RUNS_MAX]:
         address, cause = repository.location.address, damage[doubted[0]][0]

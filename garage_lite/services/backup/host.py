@@ -10,7 +10,7 @@ import os
 import pwd
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from garage_lite.config import Config
 from garage_lite.core.disk.block.directories import BACKUP_CACHE, TEMPORARY
@@ -26,7 +26,6 @@ from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.services.backup.errors import BackupFailed, BackupInUse
 from garage_lite.system import SystemClock, SystemEntropy
 
-T = TypeVar("T")
 User = tuple[int, int]
 """A user id and a group id."""
 
@@ -108,7 +107,7 @@ class Host:
         if name is not None:
             try:
                 entry = pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
-            except (KeyError, OverflowError, ValueError):
+            except KeyError, OverflowError, ValueError:
                 raise BackupFailed(f"There is no user {name!r} on this machine.") from None
             if os.geteuid() not in (0, entry.pw_uid):
                 raise BackupFailed("Only root can restore for another user.")
@@ -168,7 +167,7 @@ def nearest_existing(files: Files, path: str) -> str:
 class InThread(Protocol):
     """Runs a blocking function outside the event loop."""
 
-    def __call__(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]: ...
+    def __call__[T](self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]: ...
 
 
 def _not_responding(disk: Disk) -> BackupFailed:
@@ -191,13 +190,13 @@ async def threads(
     loop, stack = asyncio.get_running_loop(), contextlib.ExitStack()
     pool, closer = ThreadPool(count, "backup"), ThreadPool(1, "backup-close")
 
-    async def in_time(job: asyncio.Future[T], disk: Disk) -> T:
+    async def in_time[T](job: asyncio.Future[T], disk: Disk) -> T:
         try:
             return await disk.wait(job)
         except DiskNotResponding as error:
             raise _not_responding(disk) from error
 
-    def run(function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
+    def run[T](function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
         if disk is None:
             return loop.run_in_executor(pool, function, *arguments)
         if disk.is_stalled:

@@ -63,7 +63,7 @@ class WebPortForwarding:
         try:
             async with asyncio.timeout(ADDRESS_SECONDS):
                 address = await router.external_address()
-        except (Unavailable, OSError):
+        except Unavailable, OSError:
             mappings = (mapper.mapping for mapper in self._mappers.values())
             return next((each.host for each in mappings if each is not None), None)
         return None if address == "0.0.0.0" else address

@@ -146,7 +146,7 @@ def _last_message(output: str) -> str:
     try:
         entry = json.loads(output.strip().rpartition("\n")[2])
         return str(entry["msg"] if "error" not in entry else entry["error"])
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return _LOG_LINE.split(output)[-1]
 
 

@@ -57,7 +57,7 @@ class DynamicDns:
             if (stored := dynamic_dns(await self._files.read(FILE))) is not None:
                 settings = unpack(DnsSettings, stored["settings"])
                 self.settings, self.record = settings, unpack(DnsRecord, stored["record"])
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             log.error(DAMAGED)
             self.record = DnsRecord(error=DAMAGED, is_stopped=True)
         except OSError as error:

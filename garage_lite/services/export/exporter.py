@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.limits import KIB
 from garage_lite.core.model.file_paths import key_text, map_key
@@ -44,7 +44,6 @@ from garage_lite.services.export.source import (
     with_prefixes,
 )
 
-T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, list[Outcome]]]
 
 PENDING_MAX: Final = 64
@@ -77,7 +76,7 @@ class Totals:
         return not (self.failed or self.damage or self.uncertain)
 
 
-async def in_thread(function: Callable[..., T], *arguments: Any) -> T:
+async def in_thread[T](function: Callable[..., T], *arguments: Any) -> T:
     """Run a blocking function. A cancelled caller waits for it, so that its files stay open."""
     future = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
     try:

@@ -279,7 +279,7 @@ def _check_owner(root: int, path: str, bucket: BucketId) -> bool:
     try:
         owner = json.loads(text)
         version, owner_id = owner["format"], owner["bucketId"]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         problem = f"has a damaged {STATE_DIRECTORY}/{_OWNER}"
     else:
         if version == FORMAT and owner_id == bucket.hex():

@@ -55,7 +55,7 @@ def decode(line: bytes) -> Record | None:
             fields = (record["path"] or "", record["size"], file_time_ms(record), record["status"])
             if [type(value) for value in fields] != [str, int, int, str]:
                 return None
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return None
     return record if line.endswith(b"\n") else None
 

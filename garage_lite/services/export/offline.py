@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from garage_lite.core.block.pack_format import Location
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
@@ -43,8 +43,6 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
 
-T = TypeVar("T")
-P = TypeVar("P", bound=tuple[Any, ...])
 BlockReader = Callable[[BlockHash], Awaitable[bytes]]
 
 _SHOWN_MAX: Final = 100
@@ -71,7 +69,7 @@ class Rows(Protocol):
     def gaps(self, start: bytes, end: bytes) -> list[Gap]: ...
 
 
-class StoredSource(Generic[P], ABC):
+class StoredSource[P: tuple[Any, ...]](ABC):
     """A bucket in rows that do not change. A subclass reads its blocks, by places of type P."""
 
     def __init__(
@@ -135,7 +133,7 @@ class StoredSource(Generic[P], ABC):
         is_inside = row.startswith(self._prefix)
         return f'"{key_text(rowkeys.object_name_of(row))}"' if is_inside else otherwise
 
-    async def _next(self, iterator: Iterator[T]) -> T | None:
+    async def _next[T](self, iterator: Iterator[T]) -> T | None:
         """Advance an iterator that reads rows. Only one thread may do that at a time."""
         async with self._reading_rows:
             return await in_thread(lambda: next(iterator, None))
@@ -156,7 +154,7 @@ class StoredSource(Generic[P], ABC):
 
     async def _chunks(
         self, version: ObjectVersion, key: ContentKey | None
-    ) -> AsyncGenerator[Buffer, None]:
+    ) -> AsyncGenerator[Buffer]:
         pieces = self._pieces(version, key)
         try:
             while (piece := await self._next(pieces)) is not None:
@@ -281,7 +279,7 @@ def _with_prefix(rows: Rows, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
         yield from (row for row in zip(keys, values, strict=True) if row[1])
 
 
-def _decoded(value: bytes | None, decode: Callable[[bytes], T]) -> T | None:
+def _decoded[T](value: bytes | None, decode: Callable[[bytes], T]) -> T | None:
     """Decode a row. Return None if it is missing or invalid."""
     with contextlib.suppress(StorageFailed):
         return decode(value) if value else None

@@ -77,7 +77,7 @@ async def _read(objects: Objects, context: AdminContext, parameters: Any) -> Rpc
             raise InvalidArgument("expected a bucket id, a key, a version id and an SSE-C key")
     try:
         version = await objects.head(bucket_id, key, version_id)
-    except (NoSuchKey, NoSuchVersion):
+    except NoSuchKey, NoSuchVersion:
         return None
     customer_key = None
     match secret:
@@ -101,13 +101,13 @@ async def _block(context: AdminContext, parameters: Any) -> RpcReply:
     return RpcReply(None, _as_stream(content))
 
 
-async def _as_stream(content: bytes) -> AsyncGenerator[bytes, None]:
+async def _as_stream(content: bytes) -> AsyncGenerator[bytes]:
     yield content
 
 
 async def _content(
     objects: Objects, bucket: BucketId, version: ObjectVersion, key: CustomerKey | None
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield an empty chunk once the version is open, and then its content.
 
     The event loop closes an abandoned generator only if it was started. The caller therefore takes

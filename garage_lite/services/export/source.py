@@ -106,7 +106,7 @@ class ExportSource(Protocol):
         ...
 
 
-async def entries(source: ExportSource) -> AsyncGenerator[Entry | DamagedEntry, None]:
+async def entries(source: ExportSource) -> AsyncGenerator[Entry | DamagedEntry]:
     """Yield the live versions and delete markers in key order, newest first within a key."""
     name, live, current = None, LiveVersionFilter(), True
     async for batch in source.rows():

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import NodeError
@@ -35,7 +35,6 @@ from garage_lite.services.friends.protocol import READ_BYTES_MAX, Selector, Stat
 if TYPE_CHECKING:
     from garage_lite.services.transfer.mirror.bandwidth import Pacer
 
-T = TypeVar("T")
 
 RETRY_SECONDS: Final = 0.25
 _TRIES_MAX: Final = 5
@@ -211,7 +210,7 @@ class FriendBackend:
                 return []
             raise
 
-    async def _call(self, endpoint: str, payload: Any, read: Callable[[Any], T]) -> T:
+    async def _call[T](self, endpoint: str, payload: Any, read: Callable[[Any], T]) -> T:
         async def call(link: FriendLink) -> T:
             reply = await link.session.call(endpoint, payload, timeout=protocol.STALL_SECONDS)
             if reply.stream is not None:
@@ -220,7 +219,7 @@ class FriendBackend:
 
         return await self._retry(call)
 
-    async def _retry(self, attempt: Callable[[FriendLink], Awaitable[T]]) -> T:
+    async def _retry[T](self, attempt: Callable[[FriendLink], Awaitable[T]]) -> T:
         tries = 0
         while True:
             tries += 1

@@ -183,7 +183,7 @@ class GuestFiles:
             return None
         try:
             return await self._node.objects.head(bucket, key, selector)
-        except (NoSuchKey, NoSuchVersion):
+        except NoSuchKey, NoSuchVersion:
             return None
 
     async def put(self, name: str, size: int, pieces: AsyncIterator[Buffer]) -> None:
@@ -236,7 +236,7 @@ class GuestFiles:
                 async for chunk in chunks:
                     start += len(chunk)
                     yield chunk
-        except (BlockMissing, BlockCorrupt):
+        except BlockMissing, BlockCorrupt:
             yield bytes(end - start)
 
     async def _serve_write(self, request: RpcRequest) -> None:

@@ -26,7 +26,7 @@ from garage_lite.services.provisioning.declaration import (
     allow,
     minio_policy,
 )
-from garage_lite.web.admin.api import Call, Response, ops
+from garage_lite.web.admin.api import Call, ops
 from garage_lite.web.admin.protocol.fields import parse_date_ms
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 
 class Caller(Protocol):
-    async def __call__(self, call: Call[Response], /) -> Response:
+    async def __call__[Response](self, call: Call[Response], /) -> Response:
         """Call an admin operation. A refusal is a CallerError. Other errors end the run."""
 
 

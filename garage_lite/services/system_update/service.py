@@ -104,7 +104,7 @@ class SystemUpdates:
         files = self._updater.files
         try:
             minutes = load_settings(files, self._updater.directory).utc_offset_minutes
-        except (ValueError, OSError):  # The automatic updates report that.
+        except ValueError, OSError:  # The automatic updates report that.
             minutes = None
         support = read_support(files, self._root, own_architecture())
         return read_facts(files, self._root), support, minutes

@@ -17,7 +17,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.text.coded import shortened, with_codes
-from garage_lite.web.admin.api import Request, Response, Signature
+from garage_lite.web.admin.api import Signature
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 
@@ -50,7 +50,7 @@ def matching_nodes(context: AdminContext, text: str) -> list[NodeId]:
     return found
 
 
-async def on_nodes(
+async def on_nodes[Request, Response](
     context: AdminContext,
     operation: Signature[Request, Response],
     targets: Sequence[NodeId],
@@ -85,7 +85,7 @@ async def on_nodes(
     return responses
 
 
-async def _call_remote(
+async def _call_remote[Request, Response](
     context: AdminContext,
     target: NodeId,
     operation: Signature[Request, Response],

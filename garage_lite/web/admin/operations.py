@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core.errors import GarageLiteError, QuorumNotReached, Unavailable
-from garage_lite.web.admin.api import Call, Response
+from garage_lite.web.admin.api import Call
 from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
@@ -62,7 +62,7 @@ async def call(context: AdminContext, name: str, parameters: Any) -> Any:
     return await call_authorized(context, name, parameters, allow)
 
 
-async def perform(context: AdminContext, prepared: Call[Response]) -> Response:
+async def perform[Response](context: AdminContext, prepared: Call[Response]) -> Response:
     """Like `call`, with types, as in `perform(context, ops.CreateKey({"name": name}))`."""
     response: Response = await call(context, prepared.name, prepared.request)
     return response

@@ -148,7 +148,7 @@ def is_certificate_bundle(pem: str) -> bool:
     """Return whether the text holds certificates in PEM format, and no private key."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
-    except (ssl.SSLError, ValueError, TypeError):
+    except ssl.SSLError, ValueError, TypeError:
         return False
     return "PRIVATE KEY" not in pem
 

@@ -230,7 +230,7 @@ class SiteService:
             step = ServeStep(key.lstrip("/").encode(), error.status)
             try:
                 reply = await self._try_step(bucket, source, step, exchange)
-            except (NoSuchKey, AccessDenied):
+            except NoSuchKey, AccessDenied:
                 reply = None
             if reply is not None:
                 reply.headers += [*error_headers(error), ("X-Garage-Error", error.message)]

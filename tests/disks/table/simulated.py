@@ -94,7 +94,7 @@ class _Process:
         try:
             threads = os.listdir(tasks := f"/proc/{self.process.pid}/task")
             return all(_state(f"{tasks}/{thread}/stat") == b"S" for thread in threads)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return False
 
 

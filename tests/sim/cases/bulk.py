@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.objects.delete import DeleteKey
@@ -21,10 +20,7 @@ def queue_of(node: SimNode) -> ResyncQueue:
     return node.running.workers.resync
 
 
-T = TypeVar("T")
-
-
-async def within(round_trips: int, cluster: Cluster, work: Callable[[Node], Awaitable[T]]) -> T:
+async def within[T](round_trips: int, cluster: Cluster, work: Callable[[Node], Awaitable[T]]) -> T:
     """Run `work` on the third node, and check that it takes at most `round_trips`."""
     start = cluster.loop.time()
     result = await at(cluster, 2, work)

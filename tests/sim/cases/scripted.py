@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from garage_lite.core.crdt import Lww
 from garage_lite.core.ids import BucketId
@@ -18,8 +18,6 @@ from tests.sim.harness.loop import run
 from tests.sim.harness.network import LinkConditions
 from tests.support import objects
 from tests.support.objects import Bytes
-
-T = TypeVar("T")
 
 ROUND_TRIP = 0.2
 BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
@@ -56,7 +54,7 @@ def run_on(
     run(main(), seed)
 
 
-async def at(
+async def at[T](
     cluster: Cluster, number: int, work: Callable[..., Awaitable[T]], /, *args: Any, **options: Any
 ) -> T:
     return await cluster.nodes[number].run(work, *args, **options)

@@ -46,11 +46,11 @@ def test_exactly_one_of_two_concurrent_claims_stands(claim, seed):
         async def succeeds(on, name, bucket):
             try:
                 await on.run(lambda node: claim(node, name, bucket))
-            except (HostNameTaken, NotAllowedHere):
+            except HostNameTaken, NotAllowedHere:
                 return False
             return True
 
-        results = await asyncio.gather(*map(succeeds, claimants, NAMES, buckets))
+        results = await asyncio.gather(*map(succeeds, claimants, NAMES, buckets, strict=True))
         assert sorted(results) == [False, True]
         for each in cluster.nodes:
             await each.run(lambda node: node.catalog.fetch_latest())

@@ -249,7 +249,7 @@ async def measure(cluster: Cluster, work: Work) -> Cost | None:
     sys.setprofile(counter.profile)
     try:
         await work()
-    except (AdminError, CallerError, CommandFailed):
+    except AdminError, CallerError, CommandFailed:
         return None
     finally:
         sys.setprofile(None)

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 import pytest
 
@@ -32,8 +31,6 @@ from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.loop import SimLoop, collecting_afterwards
 from tests.sim.harness.network import LinkConditions
 from tests.support.objects import Bytes, begin_upload, get, put, put_multipart, put_part
-
-T = TypeVar("T")
 
 ROUND_TRIP = 0.2
 BUCKET = Bucket(BucketId(bytes(range(32))), created_ms=0)
@@ -66,7 +63,7 @@ class Far:
 
         return await self.cluster.nodes[0].run(ask)
 
-    async def cost(self, name: str, work: Callable[[Node], Awaitable[T]], by: int = 0) -> T:
+    async def cost[T](self, name: str, work: Callable[[Node], Awaitable[T]], by: int = 0) -> T:
         begun = self.cluster.loop.time()
         result = await self.cluster.nodes[by].run(work)
         self.costs[name] = round((self.cluster.loop.time() - begun) / ROUND_TRIP, 1)

@@ -13,7 +13,7 @@ import math
 import random
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.errors import (
     CallerError,
@@ -41,8 +41,6 @@ from garage_lite.node import Node
 from tests.sim.harness.cluster import Cluster, NodeDied, SimNode
 from tests.sim.harness.history import Kind, Operation, Outcome
 from tests.support.objects import Bytes, begin_upload, get
-
-T = TypeVar("T")
 
 CLIENT_SECONDS: Final = 40.0
 """Timeout of one client operation."""
@@ -409,7 +407,7 @@ class Client:
     def _now(self) -> float:
         return self.journal.after(self._cluster.loop.time())
 
-    async def _run(
+    async def _run[T](
         self,
         operation: Operation,
         work: Callable[[Node], Awaitable[T]],

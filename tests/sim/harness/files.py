@@ -287,7 +287,7 @@ class SimFiles:
         self.call("exists", path)
         try:
             self.disk.node(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         return True
 

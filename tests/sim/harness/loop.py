@@ -23,11 +23,9 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from concurrent.futures import Executor
 from functools import partial
 from heapq import heappop, heappush
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.ports import Clock
-
-T = TypeVar("T")
 
 TURNS_MAX: Final = 2_000_000
 """Limit on event loop iterations, ten times what the longest run needs."""
@@ -114,7 +112,7 @@ class _Handle(float):
 _NO_HANDLE: Final = _Handle()
 
 
-class _Task(asyncio.Task[T]):
+class _Task[T](asyncio.Task[T]):
     """A task that hashes by creation order.
 
     Other tasks hash by address, so a set of them would be iterated in another order in each run.
@@ -123,7 +121,7 @@ class _Task(asyncio.Task[T]):
     __slots__ = ("__hash__",)  # set to a built-in callable, which is cheaper than a method
 
 
-def _outcome(func: Callable[..., T], args: Any) -> tuple[T | None, Exception | None]:
+def _outcome[T](func: Callable[..., T], args: Any) -> tuple[T | None, Exception | None]:
     try:
         return func(*args), None
     except Exception as error:
@@ -234,7 +232,7 @@ class SimLoop(asyncio.BaseEventLoop):
         heappush(self._timers, handle)
         return handle
 
-    def create_task(  # type: ignore[override]
+    def create_task[T](  # type: ignore[override]
         self,
         coro: Coroutine[Any, Any, T],
         *,
@@ -246,7 +244,7 @@ class SimLoop(asyncio.BaseEventLoop):
         asyncio.Task.__init__(task, coro, loop=self, name=name or "simulated", context=context)
         return task
 
-    def run_in_executor(  # type: ignore[override]
+    def run_in_executor[T](  # type: ignore[override]
         self, executor: Executor | None, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
         future: asyncio.Future[T] = self.create_future()
@@ -267,7 +265,7 @@ class SimLoop(asyncio.BaseEventLoop):
         """Keep `executor` from starting another job for `seconds`."""
         self._free_at[executor] = self._now + seconds
 
-    def _run_job(self, future: asyncio.Future[T], func: Callable[..., T], args: Any) -> None:
+    def _run_job[T](self, future: asyncio.Future[T], func: Callable[..., T], args: Any) -> None:
         result, error = _outcome(func, args)
         self.call_later(self.random.uniform(1e-6, 5e-4), _deliver, future, result, error)
         del future, error  # the error refers to this frame, as it does in `ThreadPool`
@@ -431,13 +429,13 @@ def collecting_afterwards() -> Iterator[None]:
         gc.enable()
 
 
-def run(main: Coroutine[Any, Any, T], seed: int = 0) -> T:
+def run[T](main: Coroutine[Any, Any, T], seed: int = 0) -> T:
     """Run a coroutine to completion in a new simulated loop."""
     with collecting_afterwards():
         return _run(main, seed)
 
 
-def _run(main: Coroutine[Any, Any, T], seed: int) -> T:
+def _run[T](main: Coroutine[Any, Any, T], seed: int) -> T:
     loop = SimLoop(seed)
     asyncio.set_event_loop(loop)
     try:

@@ -109,7 +109,7 @@ def _failure(place: Place) -> Exception | None:
         patching.setattr("tests.sim.harness.loop.TURNS_MAX", TURNS_MAX)
         try:
             simulate(EVERY_WORKLOAD[place.workload], place.seed)
-        except (TypeError, AttributeError, NameError):
+        except TypeError, AttributeError, NameError:
             raise  # the mutant itself is broken
         except Exception as error:
             return error

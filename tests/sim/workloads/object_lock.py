@@ -55,7 +55,7 @@ class _Locks:
         nodes = self.run.cluster.nodes
         try:
             await (self.run.random.choice(nodes) if at is None else nodes[at]).run(work)
-        except (NodeDied, GarageLiteError):
+        except NodeDied, GarageLiteError:
             return False
         return True
 

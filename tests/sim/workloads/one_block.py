@@ -25,7 +25,7 @@ def one_block(run: Run) -> int:
 
 
 async def _put_all(client: Client, values: Sequence[int]) -> list[Operation]:
-    return await asyncio.gather(*map(client.put, KEYS, values))
+    return await asyncio.gather(*map(client.put, KEYS, values, strict=True))
 
 
 async def _read_without(run: Run, writer: int) -> None:

@@ -251,7 +251,7 @@ async def _download(box, upload):
 
     try:
         value = value_of(await _request(box, upload.bucket, work))
-    except (NoSuchKey, NoSuchVersion):
+    except NoSuchKey, NoSuchVersion:
         return False, "it does not exist"
     except FAILURES as error:
         return False, repr(error)

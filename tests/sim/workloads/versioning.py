@@ -288,7 +288,7 @@ async def among_writers(run: Run) -> None:
     async def attempt(work: Callable[[], Awaitable[object]]) -> bool:
         try:
             await work()
-        except (NodeDied, GarageLiteError):
+        except NodeDied, GarageLiteError:
             await asyncio.sleep(0.5)
             return False
         return True

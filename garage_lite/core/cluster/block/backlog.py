@@ -120,7 +120,7 @@ class ForwardBacklog:
         block, answer = references[0].block, Expectation.ACCEPTED
         try:
             await self._store.files.check_room(size)
-        except (DiskFull, DiskUnavailable):
+        except DiskFull, DiskUnavailable:
             answer = Expectation.NO_ROOM
         may_fetch = self._cluster.is_up(source) and (block in self._entries or self._has_room(size))
         if answer is Expectation.ACCEPTED and not may_fetch:
@@ -209,7 +209,7 @@ class ForwardBacklog:
                 reply = await self._cluster.call(entry.source, HAS, [block], timeout=ASK_SECONDS)
             except CallTimedOut:
                 continue
-            except (NotConnected, LinkLost):
+            except NotConnected, LinkLost:
                 return
             if reply.payload != [False]:
                 return
@@ -220,7 +220,7 @@ class ForwardBacklog:
         while True:
             try:
                 return await self._fetch(block, entry)
-            except (NotConnected, LinkLost):
+            except NotConnected, LinkLost:
                 until = until or time() + RECONNECT_SECONDS
                 if entry.is_urgent or time() >= until:
                     raise

@@ -118,7 +118,7 @@ class BlockStore:
             return BlockStatus.UNKNOWN
         return BlockStatus.SPARE if state.present else BlockStatus.UNWANTED
 
-    async def referenced(self, after: BlockHash | None = None) -> AsyncGenerator[BlockHash, None]:
+    async def referenced(self, after: BlockHash | None = None) -> AsyncGenerator[BlockHash]:
         """Yield each block that has a durable local reference, live or deleted, in hash order.
         Raises StorageFailed."""
         table = bytes((Table.BLOCK_REF,))

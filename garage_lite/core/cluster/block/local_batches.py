@@ -198,6 +198,6 @@ class LocalBatches:
         try:
             if rows:
                 await tables.write([*staged.rows(), *rows], checks=checks)
-        except (CallerError, BucketClosing, DamagedRow, DiskFull):
+        except CallerError, BucketClosing, DamagedRow, DiskFull:
             return False  # Nothing was written. Each caller writes alone, and gets its own error.
         return True

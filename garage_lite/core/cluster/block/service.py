@@ -500,7 +500,7 @@ class BlockService:
         (block,) = _blocks([request.payload])
         try:
             await self._store.files.get_stored(block)
-        except (BlockMissing, BlockCorrupt):
+        except BlockMissing, BlockCorrupt:
             await self._store.queue_if_missing(block)
 
 

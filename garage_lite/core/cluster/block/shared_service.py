@@ -123,7 +123,7 @@ class SharedService:
         """Store the items durably, and answer each."""
         clocks = [self._newest_clock(item.prefix) for item in items]
         errors = await self._keep([BlockWithRows(*item[:4]) for item in items], verify)
-        return list(map(Answer, errors, clocks))
+        return list(map(Answer, errors, clocks, strict=True))
 
     async def _keep(
         self, puts: Sequence[BlockWithRows], verify: bool

@@ -114,7 +114,7 @@ class LayoutElection:
             reply = await self._cluster.call(
                 node, endpoint, payload, timeout=CALL_SECONDS, priority=URGENT
             )
-        except (GarageLiteError, TimeoutError):
+        except GarageLiteError, TimeoutError:
             return _NO_RESPONSE
         return reply.payload
 

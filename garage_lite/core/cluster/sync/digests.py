@@ -205,7 +205,7 @@ class RowDigests:
             except DamagedRow:
                 # The next comparison reads the shard again, and reports the error.
                 self._digests.forget(partial(eq, shard))
-            except (DiskNotResponding, StorageFailed):
+            except DiskNotResponding, StorageFailed:
                 return  # The digests stay exact. The next write or comparison tries again.
 
     # --- store watcher interface

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from garage_lite.core.tasks import TaskSet
 
@@ -20,12 +20,8 @@ these could pile up behind a stalled disk. Beyond this limit each operation runs
 _IDLE_ITERATIONS: Final = 2
 """Operations that share a `TimeSlice` arrive this many event loop iterations apart."""
 
-Key = TypeVar("Key", bound=Hashable)
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
-
-class Batcher(Generic[Key, Item, Result]):
+class Batcher[Key: Hashable, Item, Result]:
     """Forms batches of the items that have the same key."""
 
     def __init__(

@@ -17,7 +17,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -55,8 +55,6 @@ _EDIT_ATTEMPTS_MAX: Final = 32
 
 TimestampedRows = Callable[[VersionTimestamp], Sequence[Change]]
 """Function from a new version's timestamp to the rows of its write."""
-T = TypeVar("T")
-U = TypeVar("U")
 
 
 class Tables(Protocol):
@@ -128,7 +126,7 @@ class Tables(Protocol):
         called again if nothing was written; the last call counts.
         """
 
-    async def compare_and_set(
+    async def compare_and_set[T](
         self,
         prefix: bytes,
         function: VersionChange[T],
@@ -232,10 +230,12 @@ class Tables(Protocol):
     async def barrier(self) -> None:
         """Wait until the rows that `peek_versions` and `lookup_versions` returned are durable."""
 
-    def read_ahead(self, read: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T] | None:
+    def read_ahead[T](self, read: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T] | None:
         """Start `read()` in a task and return that, or None if reads cost no round trip."""
 
-    async def read_each(self, read: Callable[[T], Awaitable[U]], items: Iterable[T]) -> list[U]:
+    async def read_each[T, U](
+        self, read: Callable[[T], Awaitable[U]], items: Iterable[T]
+    ) -> list[U]:
         """Return `read(item)` for each item. The reads are concurrent if they cost round trips."""
 
     async def scan_all_replicas(
@@ -456,7 +456,7 @@ class TableCoordinator:
     def _reader(self, key: bytes) -> Tables:
         return self._single if is_catalog(key) or is_local(key) else self.active
 
-    async def timed(self, table: int, read: Awaitable[T]) -> T:
+    async def timed[T](self, table: int, read: Awaitable[T]) -> T:
         """Await a read, and record its duration in the table's metrics."""
         begun = self._time()
         try:

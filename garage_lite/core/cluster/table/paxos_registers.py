@@ -12,7 +12,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -66,8 +66,6 @@ _TIE_TRIES_MAX: Final = 8
 _PAUSE_SECONDS_MIN: Final = 0.005
 _PAUSE_SECONDS_MAX: Final = 2.0
 
-T = TypeVar("T")
-
 
 class PaxosRegisters:
     """Gives this node's operations access to every Paxos register of the cluster."""
@@ -116,13 +114,13 @@ class PaxosRegisters:
             ballot = Ballot(await self._stamp(0), self._cluster.node)
             try:
                 promises = await proposer.prepare(Prepare(ballot, None))
-            except (LayoutOutdated, Unavailable, VersioningChanged):
+            except LayoutOutdated, Unavailable, VersioningChanged:
                 return None
             if isinstance(promises, Nack):
                 return None
             return Prepared(ballot, promises, lookup.versions[-1])
 
-    async def decide(
+    async def decide[T](
         self,
         register: bytes,
         change_function: ChangeFunction[T],
@@ -346,7 +344,7 @@ class PaxosRegisters:
         await self._learning.cancel()
         await self._calls.close()
 
-    async def _run(
+    async def _run[T](
         self,
         register: bytes,
         begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],
@@ -365,7 +363,7 @@ class PaxosRegisters:
                 self._pull_layout,
             )
 
-    async def _run_once(
+    async def _run_once[T](
         self,
         register: bytes,
         begin: Callable[[Callable[[Ballot], Ballot]], Steps[T]],

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from garage_lite.core.cluster.quorum_calls import DEADLINE_SECONDS, QuorumCalls, QuorumRound
 from garage_lite.core.cluster.table.messages import read_gaps, read_segments
@@ -87,10 +87,8 @@ class LayoutOutdated(Exception):
 PullLayout = Callable[[NodeId], Awaitable[None]]
 """Fetches the layout from a node that rejected this node's as outdated. Raises Unavailable."""
 
-T = TypeVar("T")
 
-
-async def retry_on_new_layout(attempt: Callable[[], Awaitable[T]], pull_layout: PullLayout) -> T:
+async def retry_on_new_layout[T](attempt: Callable[[], Awaitable[T]], pull_layout: PullLayout) -> T:
     """Run `attempt`. If a peer has a newer layout, fetch that layout and run it once more.
 
     Raises QuorumNotReached if the second attempt is outdated too.

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core import tracing
 from garage_lite.core.cluster.table.batching import Batcher
@@ -87,8 +87,6 @@ _SETTLE_TRIES_MAX: Final = 5
 _PROPOSAL_NAME_BYTES: Final = 16
 
 Placement = tuple[NodeSet, ...]
-T = TypeVar("T")
-U = TypeVar("U")
 _SmallWrite = tuple[bytes, Callable[[int], Sequence[Change]]]
 """An object prefix, and a function from its newest clock value to the rows of a write."""
 _PeerRows = dict[NodeId, dict[bytes, dict[bytes, bytes]]]
@@ -299,7 +297,7 @@ class QuorumTables:
             self._timestamps.observe(stamp.clock)
         return stamp
 
-    async def compare_and_set(
+    async def compare_and_set[T](
         self,
         prefix: bytes,
         function: VersionChange[T],
@@ -470,10 +468,12 @@ class QuorumTables:
     async def barrier(self) -> None:
         """Quorum reads return only durable rows."""
 
-    def read_ahead(self, read: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
+    def read_ahead[T](self, read: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
         return asyncio.create_task(read())
 
-    async def read_each(self, read: Callable[[T], Awaitable[U]], items: Iterable[T]) -> list[U]:
+    async def read_each[T, U](
+        self, read: Callable[[T], Awaitable[U]], items: Iterable[T]
+    ) -> list[U]:
         return list(await asyncio.gather(*map(read, items)))
 
     async def newest_clocks(self, prefixes: list[bytes]) -> dict[bytes, int]:

@@ -322,7 +322,7 @@ class SettingsLease:
     async def _apply_rows(self, rows: Sequence[Update]) -> None:
         try:
             await self._store_rows(rows)
-        except (Unavailable, StorageFailed):
+        except Unavailable, StorageFailed:
             # The report of a bad disk is itself a change, and must not end the lease. No request
             # depends on the event logs, and anti-entropy brings them later.
             await self._store_rows([row for row in rows if not row.key.startswith(EVENT_LOGS)])

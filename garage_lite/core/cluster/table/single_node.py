@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.cluster.table.batching import Batcher
 from garage_lite.core.cluster.table.coordinator import TableCoordinator, TimestampedRows
@@ -49,8 +49,6 @@ costs more than it saves."""
 _CACHE_ENTRY_BYTES: Final = KIB
 """Memory used by a decoded version and its cache entry, excluding its headers."""
 
-T = TypeVar("T")
-U = TypeVar("U")
 _SmallWrite = Callable[[], Sequence[Change]]
 """Takes a new timestamp, and returns the rows of a write."""
 
@@ -129,7 +127,7 @@ class SingleNodeTables:
             return False  # One damaged key must not fail the others.
         return True
 
-    async def compare_and_set(
+    async def compare_and_set[T](
         self,
         prefix: bytes,
         function: VersionChange[T],
@@ -261,7 +259,9 @@ class SingleNodeTables:
     def read_ahead(self, read: object) -> None:
         return None
 
-    async def read_each(self, read: Callable[[T], Awaitable[U]], items: Iterable[T]) -> list[U]:
+    async def read_each[T, U](
+        self, read: Callable[[T], Awaitable[U]], items: Iterable[T]
+    ) -> list[U]:
         return [await read(item) for item in items]
 
     async def scan_all_replicas(

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, Protocol, TypeVar
+from typing import ClassVar, Protocol
 
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.objects import ObjectVersion, live_versions
@@ -27,8 +27,6 @@ from garage_lite.core.table.cas import (
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import Update
 
-T = TypeVar("T")
-
 Versions = Sequence[ObjectVersion]
 """Versions of one key, newest first."""
 CompanionRows = Callable[[VersionTimestamp], Sequence[Update]]
@@ -44,7 +42,7 @@ def companion_rows(companions: CompanionRows, placed: ObjectVersion) -> Rows:
     return tuple((row.key, row.value) for row in companions(placed.timestamp))
 
 
-class VersionChange(Protocol[T]):
+class VersionChange[T](Protocol):
     """A change to the versions of one key. Its check raises a CallerError to reject it."""
 
     @property

@@ -114,7 +114,7 @@ class BlockIo:
         """Return the size of a file, or None if it is missing. Raises like `open_cached`."""
         try:
             file = self.open_cached(directory, path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         try:
             return file.size()

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.block.pack_format import PACK_BYTES
 from garage_lite.core.block.space import PAGE_BYTES
@@ -35,7 +35,6 @@ from garage_lite.core.metrics import Histogram
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 SMALL_BLOCK_BYTES_MAX: Final = 64 * 1024
 UNREADABLE_MAX: Final = 20_000
@@ -152,28 +151,28 @@ class BlockContext:
         """Return the threads and the deadline of a directory's disk."""
         return self._jobs[directory]
 
-    async def compute(self, job: Callable[[], T]) -> T:
+    async def compute[T](self, job: Callable[[], T]) -> T:
         """Run a job that touches no disk, such as compression."""
         submit = asyncio.get_running_loop().run_in_executor
         return await self._computing.result(submit(self._computers, job), must_finish=True)
 
-    async def write(self, job: Callable[[], T], what: str, directory: BlockDirectory) -> T:
+    async def write[T](self, job: Callable[[], T], what: str, directory: BlockDirectory) -> T:
         """Run a job that changes a directory. Raises DiskUnavailable, DiskFull, StorageFailed."""
         jobs = self._jobs[directory]
         return await jobs.run(jobs.writers, job, what)
 
-    async def read(self, job: Callable[[], T], directory: BlockDirectory) -> T:
+    async def read[T](self, job: Callable[[], T], directory: BlockDirectory) -> T:
         """Run a job on a disk's reader threads. Raises DiskUnavailable, StorageFailed."""
         jobs = self._jobs[directory]
         return await jobs.run(jobs.readers, job, _UNREADABLE)
 
-    async def look(
+    async def look[T](
         self, job: Callable[[], T], directory: BlockDirectory, *, wait_if_slow: bool = True
     ) -> T:
         """Like `read`, for a job that changes nothing on the disk. See `DiskJobs.read`."""
         return await self._jobs[directory].read(job, _UNREADABLE, wait_if_slow=wait_if_slow)
 
-    async def read_blocks(
+    async def read_blocks[T](
         self, job: Callable[[], T], directory: BlockDirectory, *, wait_if_slow: bool = True
     ) -> T:
         """Like `look`, and time the job."""

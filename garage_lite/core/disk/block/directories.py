@@ -15,7 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.block.markers import (
     MARKER_NAME,
@@ -91,7 +91,6 @@ _EMPTIED: Final = (
 )
 REMEMBERED: Final = "data_directories"
 _PLACEMENT = "data_placement"
-T = TypeVar("T")
 _WRITABLE: Final = MAY_TAKE_WRITES - {DiskState.READ_ONLY}
 _NOT_ALLOWED = {errno.EACCES, errno.EPERM}
 
@@ -607,7 +606,7 @@ def _replace_beside_marker(files: Files, path: str, name: str, content: bytes) -
     files.sync_directory(path)
 
 
-def _with_advice(path: str, operation: str, action: Callable[[], T]) -> T:
+def _with_advice[T](path: str, operation: str, action: Callable[[], T]) -> T:
     """Run `action`, converting an OSError to a DataDirError that suggests a remedy."""
     try:
         return action()

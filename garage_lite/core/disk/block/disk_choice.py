@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from garage_lite.core.block.placement import Candidate, slice_of, write_order
 from garage_lite.core.disk.block.blocking_io import BlockIo
@@ -30,7 +30,6 @@ from garage_lite.core.limits import BLOCK_BYTES
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 KEPT_AFFINITIES_MAX: Final = 256
 """Number of uploads whose disk is remembered between their requests. The others choose it again,
@@ -40,7 +39,7 @@ and get the same one unless a disk's state has changed."""
 class ReadJob(Protocol):
     """`BlockContext.read`."""
 
-    async def __call__(self, job: Callable[[], T], directory: BlockDirectory, /) -> T: ...
+    async def __call__[T](self, job: Callable[[], T], directory: BlockDirectory, /) -> T: ...
 
 
 @dataclass(eq=False, slots=True)
@@ -93,7 +92,7 @@ class DiskChoice:
         ids = write_order(candidates, affinity.slice, primary, current.id if current else None)
         return [directories[id] for id in ids]
 
-    async def write(
+    async def write[T](
         self, affinity: Affinity, attempt: Callable[[BlockDirectory], Awaitable[T]]
     ) -> T:
         """Return the result of the first `attempt` that succeeds. Each directory gets at most one.

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor
 from contextlib import contextmanager, nullcontext
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS, Disk
 from garage_lite.core.disk.waiting import JobWatch
@@ -19,8 +19,6 @@ from garage_lite.core.errors import DiskFull, DiskIoFailed, DiskSlow, DiskUnavai
 from garage_lite.core.health.disks import Cause
 from garage_lite.core.metrics import Histogram
 from garage_lite.core.tracing import current, step
-
-T = TypeVar("T")
 
 STOP_SECONDS: Final = 2.0
 
@@ -81,12 +79,12 @@ class DiskJobs(JobWatch):
     def _too_slow(self) -> DiskSlow:
         return DiskSlow(f"the disk of {self._disk.path} is slow")
 
-    async def run(self, pool: Executor, job: Callable[[], T], what: str) -> T:
+    async def run[T](self, pool: Executor, job: Callable[[], T], what: str) -> T:
         """Run a blocking job in `readers` or `writers`. See `wait`."""
         self.check_responding()
         return await self.wait(asyncio.get_running_loop().run_in_executor(pool, job), what)
 
-    async def read(self, job: Callable[[], T], what: str, *, wait_if_slow: bool = True) -> T:
+    async def read[T](self, job: Callable[[], T], what: str, *, wait_if_slow: bool = True) -> T:
         """Like `run`, for a job that changes nothing, so that a cancelled caller need not wait.
 
         Without `wait_if_slow`, raise DiskSlow as soon as the disk is slow.
@@ -105,7 +103,7 @@ class DiskJobs(JobWatch):
             del self._reads[future]
             del future  # see `JobWatch.result`
 
-    async def wait(self, future: asyncio.Future[T], what: str) -> T:
+    async def wait[T](self, future: asyncio.Future[T], what: str) -> T:
         """Return a job's result, for which a cancelled caller waits too. Raises DiskUnavailable.
 
         An OSError is raised as a `storage_error` that begins with `what`.

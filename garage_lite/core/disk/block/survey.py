@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.disks import STALL_SECONDS
-
-T = TypeVar("T")
 
 
 class DirectorySurvey:
@@ -20,7 +17,7 @@ class DirectorySurvey:
         self.seconds = seconds
         self.hung: set[str] = set()
 
-    async def run(self, paths: Iterable[str], job: Callable[[str], T]) -> dict[str, T]:
+    async def run[T](self, paths: Iterable[str], job: Callable[[str], T]) -> dict[str, T]:
         """Return the result of `job` for each path that responds. Raises what a job raises."""
         loop, jobs = asyncio.get_running_loop(), {}
         for path in dict.fromkeys(paths):

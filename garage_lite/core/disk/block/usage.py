@@ -24,7 +24,7 @@ from collections.abc import (
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.block.format import LEAVES, LEAVES_PER_FOLDER
 from garage_lite.core.codec import decode, encode
@@ -33,8 +33,6 @@ TAG: Final = 1
 FOLDERS: Final = LEAVES // LEAVES_PER_FOLDER
 _RECOUNT_LEAVES: Final = 16
 """Leaves measured per job of a recount, so that it does not keep a thread from reads for long."""
-
-D = TypeVar("D", bound=Hashable)
 
 
 @dataclass(slots=True)
@@ -110,7 +108,7 @@ class BlockUsage:
         self.total_bytes += size - self._sums[folder]
         self._sums[folder] = size
 
-    async def recount(
+    async def recount[D: Hashable](
         self,
         folder: int,
         directories: Sequence[D],

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from garage_lite.core.block.format import (
     LEAVES,
@@ -48,7 +48,6 @@ from garage_lite.core.ids import BlockHash
 if TYPE_CHECKING:
     from garage_lite.core.disk.block_files.changes import FileChanges
 
-T = TypeVar("T")
 
 _WITHOUT_FILES: Final = "directories without single files"
 _SAMPLE_FILES: Final = 256
@@ -176,7 +175,7 @@ class BlockFiles:
 
     # --- reading, checking and deleting
 
-    async def read(
+    async def read[T](
         self, block: BlockHash, read: Callable[[BlockCopy], T], *, wait_if_slow: bool = True
     ) -> T:
         """Return the result of `read` for the first good file, and quarantine the corrupt ones."""
@@ -198,7 +197,7 @@ class BlockFiles:
                 raise
         raise BlockCorrupt(f"block {block.hex()} returns different data on each read")
 
-    async def _read_any(
+    async def _read_any[T](
         self,
         block: BlockHash,
         read: Callable[[BlockCopy], T],
@@ -262,7 +261,7 @@ class BlockFiles:
                 return self._files.file_size(copy.path)
         return None
 
-    def fetch(
+    def fetch[T](
         self,
         block: BlockHash,
         directory: BlockDirectory,

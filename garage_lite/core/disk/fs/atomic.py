@@ -32,7 +32,7 @@ def read_whole(files: Files, path: str, size_max: int | None = None) -> bytes | 
         return read_file(files, path, size_max)
     # Only these errors mean that the file is missing. A caller would replace a file that was
     # wrongly reported missing.
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

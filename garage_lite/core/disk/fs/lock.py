@@ -70,7 +70,7 @@ def is_locked(directory: str) -> bool:
     try:
         with (Path(directory) / "lock").open("rb") as file:
             return not try_lock(file.fileno(), shared=True)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
 
 

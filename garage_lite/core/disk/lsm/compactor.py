@@ -26,7 +26,7 @@ import logging
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Executor
 from dataclasses import dataclass, field, replace
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.disk.lsm.dead_rows import DeadRows
@@ -108,8 +108,6 @@ class DiskFullBackoff:
     def succeeded(self, job: str) -> None:
         self._failed.pop(job, None)
 
-
-T = TypeVar("T")
 
 PAUSE_SECONDS: Final = 0.0002
 """Pause after each block. With it, the event loop's 99th percentile rises by less than 1 ms."""
@@ -548,7 +546,7 @@ class Compactor:
 
     # --- pacing
 
-    async def drive(self, steps: Generator[None, None, T]) -> T:
+    async def drive[T](self, steps: Generator[None, None, T]) -> T:
         """Run the steps on the background thread, one slice at a time. A due flush runs between
         slices."""
         while True:
@@ -565,7 +563,7 @@ class Compactor:
                 await self._attempt(_FLUSH, self._flush())
                 self._on_change()
 
-    def _slice(self, steps: Generator[None, None, T]) -> tuple[T] | None:
+    def _slice[T](self, steps: Generator[None, None, T]) -> tuple[T] | None:
         for _ in range(_STEPS_PER_SLICE):
             try:
                 next(steps)

@@ -58,7 +58,7 @@ class DeadRows:
     def any_dead(self) -> Generator[None, None, bool]:
         """Return whether any row is dead. Yields after each block. Raises DamagedRow."""
         for keys, values in self._file.blocks(b"", None, self._reads):
-            if any(map(self._is_dead, keys, values)):
+            if any(map(self._is_dead, keys, values, strict=True)):
                 return True
             yield
         return False

@@ -440,7 +440,7 @@ def _apply(found: ExaminedStore, kind: int, rows: list[Any]) -> bool:
         else:
             size = sum([len(k) + len(v or b"") + ROW_OVERHEAD_BYTES for k, v in rows])
             found.memtable.update(dict(rows), size)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
     return True
 

@@ -19,16 +19,13 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import wraps
-from typing import Any, Final, Generic, ParamSpec, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.lsm.merge import SkippedKeys
 from garage_lite.core.ports import File, Files, OpenMode
-
-T = TypeVar("T")
-P = ParamSpec("P")
 
 BRIEF_SECONDS: Final = 0.1
 """How long the loop waits for a caller that need not wait. A working disk needs less."""
@@ -78,7 +75,7 @@ def without_waiting() -> Iterator[None]:
             _IMPATIENT.discard(task)
 
 
-def retries_slow_reads(
+def retries_slow_reads[**P, T](
     read: Callable[P, Coroutine[Any, Any, T]],
 ) -> Callable[P, Coroutine[Any, Any, T]]:
     """Decorate a coroutine that can be repeated, so that other tasks run while it waits for a slow
@@ -100,7 +97,7 @@ def retries_slow_reads(
     return retrying
 
 
-async def read_off_loop(read: Callable[..., T], *arguments: Any) -> T:
+async def read_off_loop[T](read: Callable[..., T], *arguments: Any) -> T:
     """Return the result of a short function that only reads rows.
 
     If it needs a page that is not cached, other tasks run while a thread reads that, and the
@@ -120,7 +117,7 @@ async def read_off_loop(read: Callable[..., T], *arguments: Any) -> T:
     return read(*arguments)
 
 
-class RowScan(Generic[T]):
+class RowScan[T]:
     """Iterates asynchronously over `scan(start, end)`, with `read_off_loop` for each batch.
 
     Cached rows are returned at once, so a long scan must still yield to the loop now and then. It
@@ -233,7 +230,7 @@ class LoopReads:
             raise result
         return result
 
-    def _call(self, function: Callable[..., T], *arguments: Any) -> T:
+    def _call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         if threading.get_ident() != self._loop_thread:
             return function(*arguments)
         disk, done = self._disk, threading.Event()

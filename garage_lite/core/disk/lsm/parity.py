@@ -13,7 +13,7 @@ import errno
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from enum import Enum
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX
 from garage_lite.core.disk.lsm.wal_writer import NO_SPACE_ERRNOS
@@ -42,8 +42,6 @@ _PAGES_KEPT_MAX: Final = 16
 FREE_BYTES_MIN: Final = MIB
 """Free space that a new file must leave for the manifest, without which nothing can be deleted."""
 _SYNC_BYTES: Final = 8 * MIB
-
-T = TypeVar("T")
 
 
 class ParityState(Enum):
@@ -127,7 +125,7 @@ def verify(source: Readable, number: int) -> Generator[None, None, bool]:
     try:
         for _ in verified_pieces(source, number):
             yield
-    except (DamagedRow, OSError):
+    except DamagedRow, OSError:
         return False
     return True
 
@@ -228,7 +226,7 @@ def _replace(
     return True
 
 
-def write_file(files: Files, path: str, pieces: Iterable[bytes]) -> Generator[None, None, None]:
+def write_file(files: Files, path: str, pieces: Iterable[bytes]) -> Generator[None]:
     """Write a file with durable content. One that has this name is removed first."""
     if files.exists(path):
         files.remove(path)
@@ -245,7 +243,7 @@ def write_file(files: Files, path: str, pieces: Iterable[bytes]) -> Generator[No
         file.sync()
 
 
-def finish(steps: Generator[None, None, T]) -> T:
+def finish[T](steps: Generator[None, None, T]) -> T:
     """Run all steps without a pause, and return their result."""
     while True:
         try:

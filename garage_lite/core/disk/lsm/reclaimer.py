@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Generator
 from itertools import takewhile
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from garage_lite.core.disk.lsm.dead_rows import DeadRows
 from garage_lite.core.disk.lsm.live_files import LiveFiles
@@ -37,8 +37,6 @@ LOW_SPACE_WAL_FILES: Final = 4
 """Free space, in WAL files, below which the disk counts as nearly full."""
 _PASSES_MAX: Final = 8
 
-T = TypeVar("T")
-
 
 class Jobs(Protocol):
     """The part of the compactor that the reclaimer uses. compactor.py states the contracts."""
@@ -52,7 +50,7 @@ class Jobs(Protocol):
 
     def pause_between_reads(self) -> None: ...
 
-    async def drive(self, steps: Generator[None, None, T]) -> T: ...
+    async def drive[T](self, steps: Generator[None, None, T]) -> T: ...
 
     async def flush_now(self) -> bool: ...
 
@@ -268,7 +266,7 @@ class Reclaimer:
                 return entry
         return None
 
-    async def _examine(
+    async def _examine[T](
         self, number: int, steps: Callable[[DeadRows], Generator[None, None, T]]
     ) -> T | None:
         """Return the result of `steps` for an SSTable, or None if it is gone or damaged."""

@@ -178,7 +178,7 @@ def _read_if_possible(files: Files, path: str) -> bytes | None:
 def _decoded(content: bytes | None) -> LsmManifest | None:
     try:
         return decode_manifest(content or b"")
-    except (StorageFailed, ValueError, TypeError, LookupError):
+    except StorageFailed, ValueError, TypeError, LookupError:
         return None
 
 
@@ -459,7 +459,7 @@ def snapshot_folders(files: Files, parent: str) -> Iterator[tuple[str, list[str]
             path = f"{parent}/{name[:-1]}"
             try:
                 names = own_names(files, path)
-            except (PermissionError, FileNotFoundError):
+            except PermissionError, FileNotFoundError:
                 continue
             yield path, names
 

@@ -185,7 +185,7 @@ class Scrubber:
         finally:
             await self._loop.run_in_executor(self._pool, steps.close)
 
-    def _slice(self, steps: Generator[None, None, None]) -> bool:
+    def _slice(self, steps: Generator[None]) -> bool:
         for _ in range(_STEPS_PER_SLICE):
             try:
                 next(steps)

@@ -77,7 +77,7 @@ def take_snapshot(
             files.open(numbered_path(target, SEQUENCE_PREFIX, sequence), OpenMode.CREATE).close()
         files.sync_directory(target)
         write_manifest(files, target, manifest)
-    except (OSError, DamagedLog):
+    except OSError, DamagedLog:
         remove_snapshot(files, target)
         raise
 

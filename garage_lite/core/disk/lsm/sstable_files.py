@@ -18,7 +18,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from zlib import crc32
 
 import zstandard
@@ -72,8 +72,6 @@ _CACHED_ROW_OVERHEAD_BYTES: Final = 150
 """Memory overhead of one cached row: two byte strings and a dict entry. A row with its own dict
 costs twice as much."""
 _MATCH_ALL_FILTER: Final = memoryview(array("Q", [(1 << 64) - 1]))
-
-T = TypeVar("T")
 
 
 class ReadContext:
@@ -156,7 +154,7 @@ class SSTableFile:
         self.has_parity = self._files.exists(self.parity_path) and bool(self._parity_header())
         try:
             self.words = self._read(lambda source: self._read_filter(source, filter_room))
-        except (DamagedRow, OSError):
+        except DamagedRow, OSError:
             self._mark_damaged("its bloom filter is damaged")
             return
         self.word_count = footer.bloom_words
@@ -218,11 +216,11 @@ class SSTableFile:
             return None
         return header if self._footer_crc in (None, header.footer_crc) else None
 
-    def _read(self, read: Callable[[Readable], T]) -> T:
+    def _read[T](self, read: Callable[[Readable], T]) -> T:
         """Call a function that reads and verifies, and if it fails, call it again with parity."""
         try:
             return read(self.source())
-        except (DamagedRow, OSError):
+        except DamagedRow, OSError:
             reader = self._repairing or self.repairing_reader()
             if reader is None:
                 raise
@@ -264,7 +262,7 @@ class SSTableFile:
             return reader
         return None
 
-    def repair(self, keep_free: int = 0) -> Generator[None, None, None]:
+    def repair(self, keep_free: int = 0) -> Generator[None]:
         """Verify the SSTable and its parity file, and rewrite what is damaged or missing.
 
         Missing parity is added only if `keep_free` bytes remain. `damage`, `needs_check` and
@@ -301,7 +299,7 @@ class SSTableFile:
             yield from self.add_parity()
             self._files.sync_directory(directory)
 
-    def add_parity(self) -> Generator[None, None, None]:
+    def add_parity(self) -> Generator[None]:
         """Write the parity file if there is space. Raises DamagedRow or OSError."""
         self.has_parity = yield from write_parity(
             self._files, self.parity_path, self.source(), self.number
@@ -333,7 +331,7 @@ class SSTableFile:
             block = decode_block(
                 self.source().read_at(offset, length), offset, context.decompressor
             )
-        except (DamagedRow, OSError):
+        except DamagedRow, OSError:
             block = self._repaired_block(offset, length, context)
         if context.on_read is not None:
             context.on_read()

@@ -10,13 +10,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.tasks import cancel_and_wait
-
-T = TypeVar("T")
 
 _ALIVE_SECONDS: Final = 0.5
 
@@ -62,7 +60,7 @@ class StallWatch:
             for callback in callbacks:
                 asyncio.get_running_loop().call_soon(callback)
 
-    async def in_time(self, work: Coroutine[Any, Any, T]) -> T:
+    async def in_time[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Await work that may be cancelled, or raise DiskNotResponding."""
         if self._disk is None:
             return await work

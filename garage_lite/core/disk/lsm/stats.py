@@ -75,7 +75,7 @@ class RowEstimate:
                 try:
                     with without_waiting():
                         self._sstables[number] = _count_sstable(sstable, self._access)
-                except (DamagedRow, DiskNotResponding):
+                except DamagedRow, DiskNotResponding:
                     continue
             found += self._sstables[number]
         return found

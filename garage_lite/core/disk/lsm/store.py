@@ -476,7 +476,7 @@ class MetadataStore:
         """Return whether an SSTable has a row or a deletion with this key, or that is unknown."""
         try:
             return self._live_files.view.get(key, self._access) is not ABSENT
-        except (DamagedRow, DiskNotResponding):
+        except DamagedRow, DiskNotResponding:
             return True
 
     def _fail_records(self, batch: list[PendingRecord], error: NodeError) -> None:

@@ -137,7 +137,7 @@ class PackIo:
         """Like `size`, in a given directory."""
         try:
             return self.files.file_size(pack_path(directory.path, pack))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def allocated(self, pack: bytes) -> int:

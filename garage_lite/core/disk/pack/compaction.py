@@ -26,7 +26,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import zstandard
 from blake3 import blake3
@@ -68,7 +68,6 @@ from garage_lite.core.table.schema import Change, Removal
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 STEP_BYTES: Final = 2 * MIB
 """How much is moved at a time, apart from one record that may be larger."""
@@ -177,7 +176,7 @@ class PackCompaction:
         """Return whether a pack's disk is neither missing nor hung."""
         return self._packs.context.is_available(self._io.directory_of(pack))
 
-    async def _run(self, pack: bytes, job: Callable[[], T]) -> T:
+    async def _run[T](self, pack: bytes, job: Callable[[], T]) -> T:
         return await self._packs.run(job, self._io.directory_of(pack))
 
     # --- open packs

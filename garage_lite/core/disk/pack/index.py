@@ -120,7 +120,7 @@ class PackIndex:
         rest of the key of the record after which to continue."""
         table = local_row(Table.PACK_RECORD, b"")
         for keys, values in self._replica.durable.scan(table + cursor + b"\0", after_prefix(table)):
-            yield list(map(decode_record, keys, values))
+            yield list(map(decode_record, keys, values, strict=True))
 
     def next_leaf(self, leaf: int) -> tuple[int, list[PackRecord]] | None:
         """Return the first value from `leaf` on of the first two bytes of a hash, and its blocks.

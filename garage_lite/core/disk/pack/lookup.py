@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.block.pack_format import Location, PackRecord, pack_path
@@ -23,8 +22,6 @@ from garage_lite.core.disk.block.jobs import storage_error
 from garage_lite.core.disk.pack.blocking_io import PackIo
 from garage_lite.core.errors import DiskUnavailable, StorageFailed
 from garage_lite.core.ids import BlockHash
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -122,7 +119,7 @@ class PackLookup:
             directory.check_mounted()  # The packs of an unmounted disk only seem to be missing.
         return {block for block, at in records if self._io.note_size(at, directory, sizes[at.pack])}
 
-    async def read_stale(self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T | None:
+    async def read_stale[T](self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T | None:
         """Return the result of `read` for the old file of a moved pack, if that has a good copy."""
         assert copy.location is not None
         for each in self._io.used_directories:

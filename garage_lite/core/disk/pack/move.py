@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from blake3 import blake3
 
@@ -48,7 +48,6 @@ from garage_lite.core.ports import File, OpenMode
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 READ_BYTES: Final = 2 * MIB
 """The size of a read, apart from one record that may be larger."""
@@ -161,10 +160,10 @@ class PackMover:
         for pool in (self._reader, self._verifier, self._writer):
             pool.shutdown(wait=False)
 
-    async def on_source(self, source: BlockDirectory, job: Callable[[], T]) -> T:
+    async def on_source[T](self, source: BlockDirectory, job: Callable[[], T]) -> T:
         return await _run(self._reader, job, f"{source.path} can't be read")
 
-    async def on_target(self, target: BlockDirectory, job: Callable[[], T]) -> T:
+    async def on_target[T](self, target: BlockDirectory, job: Callable[[], T]) -> T:
         return await _run(self._writer, job, f"{target.path} can't be written to")
 
     # --- reading from a disk that may be failing
@@ -416,7 +415,7 @@ class PackMover:
         asyncio.get_running_loop().run_in_executor(self._writer, run)
 
 
-async def _run(pool: ThreadPool, job: Callable[[], T], what: str) -> T:
+async def _run[T](pool: ThreadPool, job: Callable[[], T], what: str) -> T:
     try:
         return await asyncio.get_running_loop().run_in_executor(pool, job)
     except OSError as error:

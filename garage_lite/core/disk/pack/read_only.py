@@ -78,7 +78,7 @@ class ReadOnlyBlocks:
         for read in copies:
             try:
                 return VerifiedBlock(*read())
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 continue
             except BlockCorrupt:
                 failure = BlockCorrupt(f"block {block.hex()} is corrupt")

@@ -17,7 +17,7 @@ import logging
 from collections.abc import AsyncIterator, Callable, Container, Sequence
 from contextlib import closing, suppress
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from garage_lite.core.block.pack_format import FOLDER, PackRecord
 from garage_lite.core.block.pack_index import PackState
@@ -41,7 +41,6 @@ from garage_lite.core.table.schema import Change
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 STEP_BYTES: Final = 16 * MIB
 
@@ -157,7 +156,7 @@ class PackRescan:
             await self._index.write([request_compaction(pack, now_us) for pack in packs])
             del self._missing[-ROWS_MAX:]
 
-    async def _run(self, pack: bytes, job: Callable[[bytes, int], T], offset: int) -> T:
+    async def _run[T](self, pack: bytes, job: Callable[[bytes, int], T], offset: int) -> T:
         return await self._context.read(partial(job, pack, offset), self._io.directory_of(pack))
 
     async def _scan(self, pack: bytes) -> AsyncIterator[int]:

@@ -63,7 +63,7 @@ def scan_pack(
                 stretch, window = Stretch(ScanResult.GOOD, record.location.end, record), 0
             else:
                 stretch, window = verify_record(file, record, decompressor), 2 * PAGE_BYTES
-        except (OSError, ValueError):
+        except OSError, ValueError:
             next_page = offset - offset % PAGE_BYTES + PAGE_BYTES
             stretch, window = Stretch(ScanResult.UNREADABLE, next_page), 0
         offset = min(stretch.end, size)

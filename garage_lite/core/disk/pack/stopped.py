@@ -104,7 +104,7 @@ class StoppedPacks:
     def is_good(self, record: PackRecord) -> bool:
         try:
             self.read(record)
-        except (OSError, BlockCorrupt):
+        except OSError, BlockCorrupt:
             return False
         return True
 

@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
 from operator import itemgetter
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.block.format import BlockName, StoredBlock, content, plain_size
 from garage_lite.core.block.markers import DataDirectory
@@ -70,7 +70,6 @@ from garage_lite.core.text.plurals import format_count
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 LOOP_READ_BYTES_MAX: Final = 256 * KIB
 """A cached block up to this size is read and verified on the event loop. That is estimated to take
@@ -444,7 +443,7 @@ class PackedBlocks:
             for reader in readers:
                 try:
                     found.append(reader())
-                except (NodeError, OSError):
+                except NodeError, OSError:
                     break
             return found
 
@@ -482,7 +481,7 @@ class PackedBlocks:
                 return None
             with timed(self.context.read_times, "block read"):
                 found = content(BlockName(block, at.compressed), stored)
-        except (OSError, BlockCorrupt):
+        except OSError, BlockCorrupt:
             return None  # the usual path reports it
         self._io.read_bytes += at.length
         self.context.cache_if_small(block, found)
@@ -501,7 +500,7 @@ class PackedBlocks:
         copy = self._pack_io.copy_of(PackRecord(block, at))
         return copy.directory, partial(self._read_record, copy, read)
 
-    def _read_record(self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T:
+    def _read_record[T](self, copy: BlockCopy, read: Callable[[BlockCopy], T]) -> T:
         assert copy.location is not None
         try:
             found = read(copy)
@@ -511,7 +510,7 @@ class PackedBlocks:
         self._pack_io.note_size(copy.location, copy.directory, copy.location.end)
         return found
 
-    async def _read_packed(
+    async def _read_packed[T](
         self, record: PackRecord, read: Callable[[BlockCopy], T], wait_if_slow: bool
     ) -> T:
         """Read a record, in another directory if its pack is not where it was expected."""
@@ -533,7 +532,7 @@ class PackedBlocks:
         job = partial(self._read_record, copy, read)
         return await self.context.read_blocks(job, copy.directory, wait_if_slow=wait_if_slow)
 
-    async def _from_good_copy(
+    async def _from_good_copy[T](
         self, block: BlockHash, read: Callable[[BlockCopy], T], wait_if_slow: bool = True
     ) -> T:
         """Try the pack and then any other copy, and again if the block has moved meanwhile."""

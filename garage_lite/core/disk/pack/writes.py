@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, Self, TypeVar
+from typing import Final, NamedTuple, Self
 
 from garage_lite.core.block.format import PlainBlocks, StoredBlock, StoredBlocks
 from garage_lite.core.block.pack_format import HEADER_BYTES, Location, PackRecord
@@ -45,8 +45,6 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import KIB
 from garage_lite.core.table.schema import Update
 
-T = TypeVar("T")
-
 SMALL_WRITE_BYTES: Final = 256 * KIB
 """Up to this size, blocks are compressed or expanded in the shared job that appends them, which
 saves a thread hand-off. Larger ones would hold up the other writers."""
@@ -63,7 +61,7 @@ class Packs:
     appender: PackAppender
     has_record: Callable[[BlockHash], bool]
 
-    async def run(self, job: Callable[[], T], directory: BlockDirectory) -> T:
+    async def run[T](self, job: Callable[[], T], directory: BlockDirectory) -> T:
         """Run a job on a writer thread of a directory's disk."""
         return await self.context.write(job, "a pack file could not be read or changed", directory)
 
@@ -317,7 +315,7 @@ class PackWrite:
             block, location = each.record
             try:
                 is_indexed = self._packs.index.location(block) == location
-            except (StorageFailed, DiskNotResponding):
+            except StorageFailed, DiskNotResponding:
                 is_indexed = False
             each.pack.has_garbage |= not is_indexed
             if is_indexed:
@@ -375,7 +373,7 @@ def is_on_disk(packs: Packs, copy: BlockCopy) -> bool:
     try:
         packs.io.files.uncache(copy.path)
         packs.context.io.read(copy)
-    except (BlockCorrupt, OSError):
+    except BlockCorrupt, OSError:
         return False
     return True
 
@@ -386,6 +384,6 @@ def is_good(packs: Packs, record: PackRecord) -> bool:
         return False
     try:
         packs.context.io.read(packs.io.copy_of(record))
-    except (BlockCorrupt, OSError):
+    except BlockCorrupt, OSError:
         return False
     return True

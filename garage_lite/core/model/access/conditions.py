@@ -242,5 +242,5 @@ def _seconds(text: str) -> float:
     try:
         moment = datetime.fromisoformat(text)
         return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise MalformedPolicy(f"A condition needs an ISO 8601 date, not {text!a}") from None

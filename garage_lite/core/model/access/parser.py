@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection
 from functools import lru_cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX, BUCKET_POLICY_DEPTH_MAX
@@ -26,8 +26,6 @@ from garage_lite.core.model.access.wildcard import Patterns
 from garage_lite.core.text.coded import shortened, with_code
 from garage_lite.core.text.documents import json_problem, repair_json
 from garage_lite.core.text.normalize import TextError, decode_text
-
-T = TypeVar("T")
 
 ARN: Final = "arn:aws:s3:::"
 _IAM_ARN: Final = "arn:aws:iam::"
@@ -82,7 +80,7 @@ def parse_policy(
     return Policy(parse_statements(text, lambda each: _statement(each, bucket_names, variables)))
 
 
-def parse_statements(text: str, compile_one: Callable[[dict[str, Any]], T]) -> list[T]:
+def parse_statements[T](text: str, compile_one: Callable[[dict[str, Any]], T]) -> list[T]:
     """Return each statement of a bucket or identity policy, compiled. Raises MalformedPolicy."""
     try:
         # Numbers stay text, as in the values of a request.

@@ -57,7 +57,7 @@ def parse_date(text: str) -> int | None:
         return None
     try:
         return (datetime.fromisoformat(text).astimezone(UTC) - _EPOCH) // timedelta(milliseconds=1)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -9,7 +9,7 @@ import contextlib
 import errno
 import logging
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import BadContent, Unavailable
@@ -37,7 +37,6 @@ from garage_lite.core.wire.discovery.port_mapping import (
 )
 
 log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 MAPPED_SECONDS: Final = 7200
 FIRST_WAIT_SECONDS: Final = 0.25
@@ -139,7 +138,7 @@ class Router:
         finally:
             transport.close()
 
-    async def _request(
+    async def _request[T](
         self,
         transport: asyncio.DatagramTransport,
         protocol: _ResponseProtocol,

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.layout.roles import NAME_CHARS_MAX, STORAGE_NODES_MAX
@@ -29,8 +29,6 @@ from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.hello import WIRE_VERSION
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.pairing.invitation import Invitation, network_key
-
-T = TypeVar("T")
 
 CALL_SECONDS: Final = 20.0
 PEERS_MAX: Final = 16
@@ -127,7 +125,7 @@ async def redeem_invitation(invitation: Invitation, key: NodeKey, entropy: Entro
     return await _at_any_address(invitation, key, entropy, send)
 
 
-async def _at_any_address(
+async def _at_any_address[T](
     invitation: Invitation,
     key: NodeKey,
     entropy: Entropy,
@@ -164,7 +162,7 @@ class _AllUnreachable(Exception):
     """No attempt of `_first` has succeeded."""
 
 
-async def _first(attempts: list[Coroutine[Any, Any, T]], failures: list[Unreachable]) -> T:
+async def _first[T](attempts: list[Coroutine[Any, Any, T]], failures: list[Unreachable]) -> T:
     """Return the first result, and add the errors before it to `failures`."""
     tasks = [asyncio.create_task(attempt) for attempt in attempts]
     try:

@@ -18,15 +18,13 @@ queries its peers.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import NotFound
 from garage_lite.core.limits import TRANSACTION_BYTES_MAX
 from garage_lite.core.table.cas import Edit
 from garage_lite.core.table.schema import Update
-
-T = TypeVar("T")
 
 _ROWS_PER_RECORD: Final = 500
 _BYTES_PER_RECORD: Final = TRANSACTION_BYTES_MAX // 4
@@ -54,7 +52,7 @@ async def write_edit(tables: TableCoordinator, edit: Edit, *, new: bool = False)
         await tables.settings.refresh()
 
 
-def in_records(items: Iterable[T], row_bytes: Callable[[T], int]) -> Iterator[list[T]]:
+def in_records[T](items: Iterable[T], row_bytes: Callable[[T], int]) -> Iterator[list[T]]:
     """Split the items of a large change, each of which is one row, into those of one edit each."""
     part: list[T] = []
     size = 0

@@ -408,7 +408,7 @@ async def _collect_deleted(
     """Pass deleted keys to the collector. Return where to continue if a limit is reached."""
     for prefix in prefixes:
         async for chunk in reader.chunks(index.DELETED + prefix):
-            deleted = list(map(_deleted_key, chunk.keys, chunk.values))
+            deleted = list(map(_deleted_key, chunk.keys, chunk.values, strict=True))
             collector.add(deleted)
             if collector.is_full or reader.read >= DELETED_ROWS_MAX:
                 return position_after(deleted[-1].key)

@@ -28,7 +28,7 @@ class Reading(Scope):
         rights = self.rights
         try:
             version = await self.store.objects.head(self.bucket.id, key, version_id)
-        except (NoSuchKey, NoSuchVersion):
+        except NoSuchKey, NoSuchVersion:
             if rights.may_know_absent(key):
                 raise
             raise not_yours() from None

@@ -70,5 +70,5 @@ class Scope:
         """Return the current or the named version, if it exists. No right is checked."""
         try:
             return await self.store.objects.head(self.bucket.id, key, version_id)
-        except (NoSuchKey, NoSuchVersion):
+        except NoSuchKey, NoSuchVersion:
             return None

@@ -68,7 +68,7 @@ class K2vIndex:
 
     async def entries(
         self, bucket: BucketId, wanted: K2vRange, pushed_rows: Sequence[Update] = ()
-    ) -> AsyncGenerator[tuple[bytes, Counts], None]:
+    ) -> AsyncGenerator[tuple[bytes, Counts]]:
         """Yield the partition keys in a range that have items, in ascending order.
 
         In a cluster, `pushed_rows` are sent to each replica before it responds. Raises

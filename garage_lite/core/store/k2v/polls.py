@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.cluster.fan_out import GRACE_SECONDS, FanOut
 from garage_lite.core.cluster.layout.state import ClusterLayout
@@ -51,8 +51,6 @@ from garage_lite.core.table.schema import Update, View
 NEWS: Final = "k2v/news"
 CALL_SECONDS: Final = 10.0
 RETRY_SECONDS: Final = 2.0
-
-T = TypeVar("T")
 
 
 class RangeDelta(NamedTuple):
@@ -135,7 +133,7 @@ class Polls:
         for event in self._polls:
             event.set()
 
-    async def _poll(
+    async def _poll[T](
         self, key: bytes, read: Callable[[], Awaitable[T | None]], seconds: float
     ) -> T | None:
         """Call `read` after each change until it returns a result.
@@ -157,7 +155,7 @@ class Polls:
                     return None
             return found
 
-    async def _read_with_retry(self, read: Callable[[], Awaitable[T | None]]) -> T | None:
+    async def _read_with_retry[T](self, read: Callable[[], Awaitable[T | None]]) -> T | None:
         while True:
             try:
                 return await read()

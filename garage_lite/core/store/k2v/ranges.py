@@ -7,13 +7,11 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from contextlib import aclosing, contextmanager
 from dataclasses import dataclass
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument, Unavailable
 from garage_lite.core.limits import K2V_RESPONSE_BYTES_MAX, K2V_RESPONSES_TOTAL_BYTES_MAX
 from garage_lite.core.model.rowkeys import KEY_END, after_prefix, escape
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,15 +113,15 @@ class ResponseReservation:
 
 
 @dataclass(frozen=True, slots=True)
-class K2vPage(Generic[T]):
+class K2vPage[T]:
     entries: list[tuple[bytes, T]]
     """(name, value) pairs, ordered by name."""
     next_start: bytes | None = None
     """The first name that the limit excluded."""
 
 
-async def page_of(
-    found: AsyncGenerator[tuple[bytes, T, int], None],
+async def page_of[T](
+    found: AsyncGenerator[tuple[bytes, T, int]],
     wanted: K2vRange,
     reservation: ResponseReservation,
 ) -> K2vPage[T]:
@@ -152,7 +150,7 @@ async def page_of(
 
 async def iter_rows(
     batches: AsyncIterator[tuple[list[bytes], list[bytes]]],
-) -> AsyncGenerator[tuple[bytes, bytes], None]:
+) -> AsyncGenerator[tuple[bytes, bytes]]:
     """Iterate over the rows of the batches, yielding to the event loop after each batch."""
     async for keys, values in batches:
         for row in zip(keys, values, strict=True):

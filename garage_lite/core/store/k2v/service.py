@@ -193,7 +193,7 @@ class K2v:
 
     async def _scan(
         self, prefix: bytes, wanted: K2vRange, item_filter: ItemFilter
-    ) -> AsyncGenerator[tuple[bytes, Item, int], None]:
+    ) -> AsyncGenerator[tuple[bytes, Item, int]]:
         low, high = rows_between(prefix, *wanted.bounds(SORT_KEYS))
         async with aclosing(iter_rows(self._tables.scan(low, high))) as rows:
             async for key, row in rows:
@@ -217,7 +217,7 @@ class K2v:
         """Return a page of the partition keys that have items. Raises the errors of `items`."""
         wanted.check()
 
-        async def found() -> AsyncGenerator[tuple[bytes, Counts, int], None]:
+        async def found() -> AsyncGenerator[tuple[bytes, Counts, int]]:
             async with aclosing(self._index.entries(bucket, wanted)) as entries:
                 async for name, counts in entries:
                     yield name, counts, len(name) + _COUNTS_BYTES

@@ -235,7 +235,7 @@ def _is_live_data(value: bytes) -> bool:
     try:
         tag, kind, _, _, _, _, flags, *_ = msgpack.unpackb(value)
         return tag in _TAGS and kind != _DELETE_MARKER and not flags & _REMOVED
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
 
 

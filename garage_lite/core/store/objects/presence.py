@@ -22,7 +22,7 @@ _BATCH_BLOCKS: Final = 256
 
 async def absent_blocks(
     storage: Storage, bucket: BucketId, version: ObjectVersion, *, verify: bool = False
-) -> AsyncGenerator[list[BlockHash], None]:
+) -> AsyncGenerator[list[BlockHash]]:
     """Yield, in batches, the blocks of a version that no node can supply now.
 
     Raises RowsGone if its inline content or a part of its block list is lost, and NodeError.

@@ -164,7 +164,7 @@ def _local_rows(storage: Storage, first: bytes, prefix: bytes) -> Iterator[Row]:
         for keys, values in storage.tables.durable().scan(first, after_prefix(prefix)):
             here = here or bool(keys)
             yield from zip(keys, values, strict=True)
-    except (DamagedRow, DiskNotResponding):
+    except DamagedRow, DiskNotResponding:
         return
     if not here:
         yield from (row for row in storage.tables.prefetched.first_rows(prefix) if row[0] >= first)
@@ -227,7 +227,7 @@ async def data_spans(
 
 async def spans_of(
     storage: Storage, bucket: BucketId, version: ObjectVersion, start: int, end: int
-) -> AsyncGenerator[BlockSpan, None]:
+) -> AsyncGenerator[BlockSpan]:
     """Yield the spans that make up the plaintext bytes [start, end) of a version."""
     overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
     if version.kind is VersionKind.BLOCKS:
@@ -580,7 +580,7 @@ def _only_block(storage: Storage, bucket: BucketId, version: ObjectVersion) -> B
         return None
     try:
         page = storage.tables.durable().get(page_row(bucket, DataId(version.id), end=version.size))
-    except (DamagedRow, DiskNotResponding):  # The general path asks the other replicas.
+    except DamagedRow, DiskNotResponding:  # The general path asks the other replicas.
         return None
     blocks = decode_page(page) if page else []
     return blocks[0] if len(blocks) == 1 and blocks[0].size == version.size else None

@@ -340,7 +340,7 @@ class Objects:
         """
         try:
             found = await find(self._tables, bucket, key, version.version_id)
-        except (NoSuchKey, NoSuchVersion):
+        except NoSuchKey, NoSuchVersion:
             return
         if found.id == version.id:
             raise BlockMissing("the object's content was lost with damaged metadata")

@@ -18,7 +18,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from zlib import crc32
 
 from garage_lite.core.limits import ROWS_RESPONSE_BYTES_MAX
@@ -33,8 +33,6 @@ KEYS_PER_SEGMENT: Final = 128
 DIGEST_BYTES: Final = 16
 MIXED: Final[tuple[Range, ...]] = ((b"", b"\xff"),)
 """The disputed ranges when only some of the replicas have sent a summary."""
-
-Name = TypeVar("Name")
 
 
 class SummaryRequest(NamedTuple):
@@ -161,7 +159,7 @@ class SummaryBuilder:
         return ReadResponse(self._rows, covered_to, within, gaps=gaps, segments=segments)
 
 
-def without_disputed(
+def without_disputed[Name](
     responses: Mapping[Name, ReadResponse],
 ) -> tuple[dict[Name, ReadResponse], tuple[Range, ...]]:
     """Return the responses without their rows in disputed ranges, and those ranges.

@@ -221,6 +221,6 @@ def _peer(name: Any, host: Any, port: int) -> Peer | None:
     try:
         node = bytes.fromhex(str(name))
         address = read_address(str(TcpAddress(str(host), port)))
-    except (ValueError, WireDamaged):
+    except ValueError, WireDamaged:
         return None
     return Peer(NodeId(node), address) if len(node) == NODE_ID_BYTES else None

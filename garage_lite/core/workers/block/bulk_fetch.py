@@ -220,7 +220,7 @@ class BulkFetch:
         self._claimed = {block: by for block, by in self._claimed.items() if by != peer}
         self._list_again_at[peer] = again_at + listed_bytes / GROWTH_SHARE
 
-    async def _listing(self, peer: NodeId, window: FetchWindow) -> AsyncGenerator[_Listed, None]:
+    async def _listing(self, peer: NodeId, window: FetchWindow) -> AsyncGenerator[_Listed]:
         """Yield a peer's blocks. A first pass begins with the parts that no other node is given."""
         cursor, rest = (None, b"") if peer in self._passed else (b"", None)
         total = 0

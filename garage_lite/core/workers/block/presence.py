@@ -371,7 +371,7 @@ def _due_blocks(queue: ResyncQueue) -> Iterator[BlockHash]:
 
 async def marked_batches(
     store: BlockStore, mark: bytes | None = None
-) -> AsyncGenerator[list[BlockHash], None]:
+) -> AsyncGenerator[list[BlockHash]]:
     """Yield the blocks that are marked as lost, or only those whose mark has this value."""
     start, batch = lost_key(BlockHash(b"")), list[BlockHash]()
     async for keys, values in RowScan(store.tables.durable().scan, start, after_prefix(start)):

@@ -119,7 +119,7 @@ class FileCopy:
             data = self._mover.read(self._source, copy.path, 0, STORED_BYTES_MAX)
             stored = StoredBlock(copy.name.compressed, [data or b""])
             self._blocks.context.io.verify(copy.name.block, stored)
-        except (BlockCorrupt, FileNotFoundError):
+        except BlockCorrupt, FileNotFoundError:
             return None
         return stored
 

@@ -21,7 +21,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import cached_property, partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import (
@@ -74,7 +74,6 @@ from garage_lite.core.workers.runtime.job import Job
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 RETRY_SECONDS: Final = 1.0
 RETRY_SECONDS_MAX: Final = 60.0
@@ -305,7 +304,7 @@ class Run:
     def _may_list(self, folder: bytes) -> bool:
         try:
             return self.task.files.rights.may_list(folder)
-        except (AccessDenied, NoSuchBucket):
+        except AccessDenied, NoSuchBucket:
             return False
 
     # --- checking
@@ -423,7 +422,7 @@ class Run:
         try:
             for batch in self.task.batches(page.entries):
                 await self._step(partial(self._handle_batch, batch, attempts))
-        except (_Stopped, GarageLiteError):
+        except _Stopped, GarageLiteError:
             self._count(attempts.values())
             raise
         self._count(attempts.values())
@@ -566,7 +565,7 @@ class Run:
 
     # --- one step
 
-    async def _step(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def _step[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Take a step in the job's turn, and repeat it while its error is transient.
 
         Raises _Stopped instead if the job has been stopped, unless the step is part of settling.

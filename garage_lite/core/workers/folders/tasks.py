@@ -18,7 +18,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import takewhile
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from garage_lite.core.errors import GarageLiteError, InvalidBucketState
 from garage_lite.core.limits import MIB
@@ -41,8 +41,6 @@ from garage_lite.core.tasks import TimeSlice
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.record import Cost, Kind, Position, Record
 from garage_lite.core.workers.folders.rules import Failure
-
-T = TypeVar("T")
 
 PAGE_KEYS: Final = 256
 BATCH_WEIGHT: Final = 512
@@ -84,7 +82,7 @@ class _Listed(NamedTuple):
     """The key after which the listing continues, or None at its end."""
 
 
-async def for_each(
+async def for_each[T](
     step: Callable[[Entry], Awaitable[T]], entries: Sequence[Entry]
 ) -> list[T | Failure]:
     """Take a step for all entries concurrently, so that their writes share syncs."""

@@ -109,7 +109,7 @@ class Job:
             async with in_background(self._follow()):
                 self._working = asyncio.create_task(self.work())
                 await self._working
-        except (asyncio.CancelledError, _Canceled):
+        except asyncio.CancelledError, _Canceled:
             # Work that is cooperative and was interrupted may not have reached a safe point.
             if not self.is_canceled or (self.is_cooperative and self._is_interrupted):
                 self.failure = "It was interrupted."

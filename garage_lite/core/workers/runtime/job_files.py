@@ -11,7 +11,7 @@ import hashlib
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.disk.fs.foreign import own_names
@@ -32,10 +32,6 @@ _ENDED: Final = object()
 class _HasState(Protocol):
     @property
     def state(self) -> JobState: ...
-
-
-R = TypeVar("R")
-S = TypeVar("S", bound=_HasState)
 
 
 class JobFiles:
@@ -113,7 +109,7 @@ class JobFiles:
             self._files.sync_directory(self._directory)
 
 
-class JobStore(Generic[R]):
+class JobStore[R]:
     """The records of one kind of job, by name. Methods raise OSError unless they say otherwise."""
 
     def __init__(
@@ -157,7 +153,7 @@ class JobStore(Generic[R]):
         document = await self.files.read(name)
         return None if document is None else unpack(self._kind, self._migrate(document))
 
-    def running(self: JobStore[S]) -> list[S]:
+    def running[S: _HasState](self: JobStore[S]) -> list[S]:
         """Return the jobs that have not ended. After `load`, these are the ones to resume."""
         return [each for each in self.records.values() if each.state is JobState.RUNNING]
 
@@ -203,7 +199,7 @@ class JobStore(Generic[R]):
         for files in filter(None, (self._ended, self.files)):
             await _discard(files, name)
 
-    def make_room(
+    def make_room[S: _HasState](
         self: JobStore[S], most: int, choose: Callable[[list[S]], S] = lambda ended: ended[0]
     ) -> None:
         """Drop ended jobs until `most` records are left. `clean` removes their files."""

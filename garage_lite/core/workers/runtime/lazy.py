@@ -6,22 +6,19 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Generic, TypeVar
 
 from garage_lite.core.errors import GarageLiteError, NodeStopping
 
 log = logging.getLogger(__name__)
 
-T_co = TypeVar("T_co", covariant=True)
 
-
-class Lazy(Generic[T_co]):
+class Lazy[T]:
     """`load` imports the service and starts it. `has_state` returns whether it has saved anything,
     and may block."""
 
     def __init__(
         self,
-        load: Callable[[], Awaitable[T_co]],
+        load: Callable[[], Awaitable[T]],
         has_state: Callable[[], bool] = bool,
         *,
         saves_alone: bool = False,
@@ -32,11 +29,11 @@ class Lazy(Generic[T_co]):
         self._is_unused = False
         self._lock = asyncio.Lock()
         self._is_stopped = False
-        self.loaded: T_co | None = None
+        self.loaded: T | None = None
         self.error: str | None = None
         """Why the service could not start with the node, until it has been loaded."""
 
-    async def get(self) -> T_co:
+    async def get(self) -> T:
         """Return the service. Raises NodeStopping, or the error of `load`."""
         async with self._lock:
             if self.loaded is None:
@@ -45,7 +42,7 @@ class Lazy(Generic[T_co]):
                 self.loaded, self.error = await self._load(), None
             return self.loaded
 
-    async def existing(self) -> T_co | None:
+    async def existing(self) -> T | None:
         """Like `get`, but return None if the service has never been used."""
         is_used = self.loaded is not None or self.error is not None
         return await self.get() if is_used or await self._look_for_state() else None
@@ -57,7 +54,7 @@ class Lazy(Generic[T_co]):
 
     @contextlib.asynccontextmanager
     async def running(
-        self, stop: Callable[[T_co], Awaitable[None]], has_work: Callable[[], bool] | None = None
+        self, stop: Callable[[T], Awaitable[None]], has_work: Callable[[], bool] | None = None
     ) -> AsyncIterator[None]:
         """Load the service now if it has work, by default if it has state, and `stop` it at the
         end. If it can't be loaded, the node runs without it."""

@@ -18,7 +18,7 @@ import errno
 import logging
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core import optional
 from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, make_directory_durably
@@ -43,7 +43,6 @@ from garage_lite.services.backup.repository.traffic import Transfer
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 DAMAGE_FOUND: Final = "damage-found"
 """A file that a verification leaves, so that the next run repairs the backup."""
 _SIGNS: Final = (ROOT, ROOT_COPY, KEY_FILE)
@@ -94,7 +93,7 @@ class FolderBackend:
         self._staged: dict[str, _Staged] = {}
         """The files that await their commit, by name. A writer stages only a few."""
 
-    async def _call(self, function: Callable[..., T], *arguments: Any) -> T:
+    async def _call[T](self, function: Callable[..., T], *arguments: Any) -> T:
         def explained() -> T:
             with self._explaining_errors():
                 return function(*arguments)
@@ -140,7 +139,7 @@ class FolderBackend:
         try:
             with contextlib.closing(self._files.open(self._path(name), OpenMode.READ)) as file:
                 data = file.read_at(offset, max(0, min(length, file.size() - offset)))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             self._check_present()
             return None
         except OSError as error:
@@ -259,7 +258,7 @@ class FolderBackend:
     def _names(self, directory: str) -> list[str]:
         try:
             return self._files.names(self._path(directory))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             self._check_present()
             return []
 
@@ -309,7 +308,7 @@ class FolderBackend:
     def _remove(self, name: str) -> None:
         try:
             self._files.remove(self._path(name))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             self._check_present()
 
     async def remove_empty_directories(self, top: str) -> None:

@@ -102,7 +102,7 @@ class _Leased(Forwarding):
             async with asyncio.timeout(_RELEASE_SECONDS):
                 if (holder := await self._holder()) is not None and holder[1] == self._run:
                     await self.inner.remove(LOCK)
-        except (BackupFailed, TimeoutError):
+        except BackupFailed, TimeoutError:
             log.info("the lock of %s was not removed, and will expire", self.address)
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:

@@ -109,7 +109,7 @@ class S3Backend:
         return b"".join(parts)[:length]
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
-        async def body() -> AsyncGenerator[Buffer, None]:
+        async def body() -> AsyncGenerator[Buffer]:
             for buffer in buffers:
                 if self._pacer is None:
                     yield buffer
@@ -127,7 +127,7 @@ class S3Backend:
                 )
             )
 
-    async def files(self, directory: str) -> AsyncGenerator[Sequence[tuple[str, int]], None]:
+    async def files(self, directory: str) -> AsyncGenerator[Sequence[tuple[str, int]]]:
         prefix = f"{self._prefix}{directory}/" if directory else self._prefix
         with self._explaining_errors():
             async with contextlib.aclosing(self.client.list_objects(self._bucket, prefix)) as pages:

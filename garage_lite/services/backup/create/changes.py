@@ -18,7 +18,7 @@ import json
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from operator import itemgetter
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from garage_lite.core.ids import VERSION_ID_BYTES, BucketId, DataId
 from garage_lite.core.model import rowkeys
@@ -44,7 +44,6 @@ from garage_lite.services.backup.repository.tables import (
 )
 from garage_lite.services.backup.sources.source import StoredRow
 
-R = TypeVar("R", bound=Row)
 COMPARED_TABLES: Final = (Table.OBJECT, Table.INLINE, Table.PART_LIST, Table.PAGE)
 """All other tables are staged whole."""
 _CONTENT_TABLE: Final = {
@@ -141,7 +140,7 @@ class Changes:
         values = ((key, value) for key, value in rows if isinstance(value, bytes))
         self._touch(prefix for row in values for prefix in _leads_to(*row))
 
-    def split(self, rows: Sequence[R]) -> tuple[list[R], list[R]]:
+    def split[R: Row](self, rows: Sequence[R]) -> tuple[list[R], list[R]]:
         """Divide sorted rows of one table into the touched ones and the others."""
         if not rows:
             return [], []
@@ -357,7 +356,7 @@ class Changes:
         chunks = self._tables.get(table, ())
         touched = await self._scratch.run(self._touched_chunks, table)
 
-        async def untouched_rows() -> AsyncGenerator[list[Row], None]:
+        async def untouched_rows() -> AsyncGenerator[list[Row]]:
             async with read_ahead(lambda at: read_chunk(self._blobs, chunks[at]), touched) as found:
                 async for rows in found:
                     yield (await self._scratch.run(self.split, rows))[1]

@@ -6,7 +6,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.services.backup.create.staging import USED_BLOCKS
 from garage_lite.services.backup.errors import BackupInUse
@@ -28,7 +28,6 @@ from garage_lite.units import format_size
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 _DAY_MS: Final = 86_400_000
 _ESTIMATE: Final = "unused estimate"
 _REMOVED: Final = "last removal"
@@ -122,7 +121,7 @@ async def _held_bytes(repository: Repository) -> int:
     return max(used - (await _stored(repository.blobs)).size, 0)
 
 
-async def with_room(
+async def with_room[T](
     repository: Repository, writer: BlobWriter, run: Callable[[], Awaitable[T]]
 ) -> T:
     """Do a run's work. If the destination is full, make room and repeat it if that may help.

@@ -19,7 +19,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.health.backups import Progress
@@ -71,7 +71,6 @@ from garage_lite.services.backup.sources.source import (
     StoredRow,
 )
 
-T = TypeVar("T")
 Report = Callable[[Progress], None]
 REREADS_MAX: Final = 5
 """How often an object is read again after its blocks were copied."""
@@ -104,7 +103,9 @@ _BLOCK_TOTALS: Final = (
 )
 
 
-async def _for_each(work: Callable[[T], Awaitable[None]], items: Iterable[T], count: int) -> None:
+async def _for_each[T](
+    work: Callable[[T], Awaitable[None]], items: Iterable[T], count: int
+) -> None:
     waiting = iter(items)
 
     async def worker() -> None:

@@ -136,7 +136,7 @@ class BackupExportSource(StoredSource[tuple[BlockHash]]):
 
     async def _chunks(
         self, version: ObjectVersion, key: ContentKey | None
-    ) -> AsyncGenerator[Buffer, None]:
+    ) -> AsyncGenerator[Buffer]:
         """The objects that are being read share BACKUP_BLOCK_BYTES for their next blocks."""
         pieces, tasks, largest = self._pieces(version, key), deque[asyncio.Task[Buffer]](), 0
         self._readers += 1

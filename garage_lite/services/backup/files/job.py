@@ -149,7 +149,7 @@ class NodeFileRestore(FileRestoreJob):
         while True:
             try:
                 return await with_sound_cache(restore)
-            except (DiskFull, ClusterKeyUnavailable):
+            except DiskFull, ClusterKeyUnavailable:
                 raise
             except (DestinationUnreachable, NoBackup, Unavailable) as error:
                 # An off-site destination raises only errors that last.

@@ -333,7 +333,7 @@ class FileRestoreJob(BucketJob):
         self.report.add_failure(key, reason)
         self.skipped.append(f"{key_text(key)}: {reason}")
 
-    async def _remaining(self, source: Source) -> AsyncGenerator[Entry | DamagedEntry, None]:
+    async def _remaining(self, source: Source) -> AsyncGenerator[Entry | DamagedEntry]:
         """Yield one entry for each key that is not done, and whose object exists or may exist."""
         last = None
         async with aclosing(entries(source)) as listed:
@@ -443,7 +443,7 @@ class FileRestoreJob(BucketJob):
         )
         try:
             result = await self.step(restore, _ATTEMPTS)
-        except (PreconditionFailed, NoSuchKey):
+        except PreconditionFailed, NoSuchKey:
             self._fail(entry.key, "a client changed it during the restore")
         except NoSuchBucket:
             raise

@@ -128,7 +128,7 @@ def decode_index(data: bytes) -> Root | None:
         return None
     try:
         generations = tuple(map(_generation, json.loads(body)))
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError, OverflowError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError, OverflowError:
         return None
     except BackupDamaged:
         return None

@@ -9,7 +9,7 @@ from garage_lite.services.backup.opening.format1 import unconverted_block
 from garage_lite.services.backup.repository.blobs import Blob
 
 
-async def needed_blobs(repository: Repository) -> AsyncGenerator[list[Blob], None]:
+async def needed_blobs(repository: Repository) -> AsyncGenerator[list[Blob]]:
     """Yield every needed blob once, in batches, even without a good copy. Raises BackupFailed."""
 
     async def from_file(name: bytes) -> Blob:

@@ -100,7 +100,7 @@ def chunks_between(chunks: Sequence[Chunk], start: bytes, end: bytes) -> range:
 
 async def readable_chunks(
     blobs: Blobs, chunks: Sequence[Chunk], positions: Iterable[int] | None = None
-) -> AsyncGenerator[tuple[list[Row], LostRows | None], None]:
+) -> AsyncGenerator[tuple[list[Row], LostRows | None]]:
     """Yield `readable_chunk` of some chunks or all. Wrap it in `contextlib.aclosing`."""
     wanted = range(len(chunks)) if positions is None else positions
     async with read_ahead(lambda at: readable_chunk(blobs, chunks, at), wanted) as results:

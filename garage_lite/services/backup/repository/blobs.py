@@ -23,7 +23,7 @@ from collections.abc import (
 from dataclasses import dataclass
 from functools import partial
 from operator import itemgetter
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import zstandard
 from blake3 import blake3
@@ -55,8 +55,6 @@ from garage_lite.services.backup.repository.keys import SEGMENT_BYTES, Keys, Ran
 from garage_lite.services.backup.repository.pack import Entry, Kind, PackBuilder
 from garage_lite.services.backup.repository.traffic import observing
 
-T = TypeVar("T")
-U = TypeVar("U")
 READS_MAX: Final = 4
 DAMAGED_NAMED_MAX: Final = 100
 _INDEX_BYTES_MAX: Final = 2 * MIB
@@ -138,7 +136,7 @@ def stored_form(content: bytes) -> tuple[bytes, StoredBlock]:
 
 
 @contextlib.asynccontextmanager
-async def read_ahead(
+async def read_ahead[T, U](
     read: Callable[[T], Coroutine[Any, Any, U]], items: AsyncIterator[T] | Iterable[T]
 ) -> AsyncIterator[AsyncIterator[U]]:
     """Provide the results of `read` for the items, in order, with up to READS_MAX in progress.
@@ -147,7 +145,7 @@ async def read_ahead(
     """
     tasks: deque[asyncio.Task[U]] = deque()
 
-    async def results() -> AsyncGenerator[U, None]:
+    async def results() -> AsyncGenerator[U]:
         async for item in items if isinstance(items, AsyncIterator) else _as_async(items):
             tasks.append(asyncio.create_task(read(item)))
             BUFFERS.hold(results, len(tasks) * BACKUP_RANGE_BYTES)
@@ -165,7 +163,7 @@ async def read_ahead(
         await cancel_and_wait(*tasks)
 
 
-async def _as_async(items: Iterable[T]) -> AsyncIterator[T]:
+async def _as_async[T](items: Iterable[T]) -> AsyncIterator[T]:
     for item in items:
         yield item
 

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from blake3 import blake3
 
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 BACKUPS_PER_ADDRESS: Final = 4
 """Disks may take turns at one address. The caches that were used last are kept."""
 BACKUPS_MAX: Final = 16
@@ -44,7 +43,7 @@ class CacheFailed(BackupFailed):
     """The cache was damaged, or its disk has failed. The job can be started again at once."""
 
 
-async def with_sound_cache(work: Callable[[], Awaitable[T]]) -> T:
+async def with_sound_cache[T](work: Callable[[], Awaitable[T]]) -> T:
     """Do a job that opens a backup, and start it again if its cache had to be given up."""
     for _ in range(2):  # The cache may be damaged, and then its disk may be full.
         with contextlib.suppress(CacheFailed):  # `open_cache` has logged it.
@@ -102,7 +101,9 @@ class Caches:
         """Use no cache in this place for a while."""
         self._failed_us[place.path] = self._host.clock.monotonic_us()
 
-    async def _at(self, place: Place, function: Callable[..., T], *arguments: object) -> T | None:
+    async def _at[T](
+        self, place: Place, function: Callable[..., T], *arguments: object
+    ) -> T | None:
         run = asyncio.to_thread if place.disk is None else place.disk.run
         try:
             return await run(function, place, *arguments)

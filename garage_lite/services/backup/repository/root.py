@@ -245,7 +245,7 @@ def decode_body(body: bytes) -> Root | None:
         copies = 2 if found.get("metadata_copies") == 2 else 1
         additions = copies, found.get("has_key_file") is True
         root = Root(found["id"], found["sequence"], owner, retention, generations, *additions)
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
     is_valid = _are(str, [root.id, *owner]) and _are_numbers(root.sequence) and retention.is_valid
     return root if is_valid and all(map(is_valid_generation, generations)) else None

@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from garage_lite.core import optional
 from garage_lite.core.health.disks import DiskState
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from garage_lite.core.disk.monitor import Disk
 
-T = TypeVar("T")
 _BATCH_ROWS: Final = 512
 _BUSY_SECONDS: Final = 600.0
 """How long a write waits for that of another job."""
@@ -59,19 +58,19 @@ class Scratch:
         self._run, self._disk = run, disk
         self._numbers = itertools.count()
 
-    def run(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
+    def run[T](self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
         """Call a function in the database's one thread. It may read the cache."""
         return self._run(self._call, "BEGIN", function, arguments)
 
-    def write(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
+    def write[T](self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
         """Like `run`, for a function that changes the cache. It does so entirely or not at all."""
         return self._run(self._call, "BEGIN IMMEDIATE", function, arguments)
 
-    def configure(self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
+    def configure[T](self, function: Callable[..., T], *arguments: Any) -> Awaitable[T]:
         """Like `run`, but outside a transaction."""
         return self._run(self._call, "", function, arguments)
 
-    def _call(self, begin: str, function: Callable[..., T], arguments: Sequence[Any]) -> T:
+    def _call[T](self, begin: str, function: Callable[..., T], arguments: Sequence[Any]) -> T:
         db = self.db
         if self._disk is not None and self._disk.state is DiskState.EMPTIED:
             self.failure = ScratchFailed("its disk has been emptied")

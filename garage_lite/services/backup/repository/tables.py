@@ -123,7 +123,7 @@ def decode_manifest(data: bytes) -> Manifest | None:
     try:
         settings, listed = msgpack.unpackb(data, unicode_errors=_TEXT_ERRORS)
         tables = {number: [Chunk(*each) for each in chunks] for number, chunks in listed}
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None
     is_valid = all(type(number) is int and _are_chunks(each) for number, each in tables.items())
     return Manifest(settings, tables) if is_valid and isinstance(settings, dict) else None
@@ -139,7 +139,7 @@ def decode_rows(data: bytes) -> dict[bytes, Any] | None:
     """Return the rows of a base or of its changes, or None if they are not valid."""
     try:
         rows = dict(msgpack.unpackb(data, use_list=False))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None
     for key, value in rows.items():
         if type(key) is not bytes or not (
@@ -165,7 +165,7 @@ async def read_chunk(blobs: Blobs, chunk: Chunk) -> list[Row]:
 
 async def scan(
     blobs: Blobs, chunks: Sequence[Chunk], start: bytes = b"", end: bytes | None = None
-) -> AsyncGenerator[list[Row], None]:
+) -> AsyncGenerator[list[Row]]:
     """Yield the rows of a table from `start` up to `end`, in batches. Raises BackupDamaged.
 
     Wrap it in `contextlib.aclosing` to stop early.

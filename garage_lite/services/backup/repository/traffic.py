@@ -48,7 +48,7 @@ class Transfer:
         for observer in self._observers:
             observer(new)
 
-    async def counted(self, buffers: AsyncIterator[Buffer]) -> AsyncGenerator[Buffer, None]:
+    async def counted(self, buffers: AsyncIterator[Buffer]) -> AsyncGenerator[Buffer]:
         """Yield one attempt's content in pieces. Each counts once the next is asked for."""
         size = 0
         async for buffer in buffers:

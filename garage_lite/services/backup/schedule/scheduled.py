@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding, InvalidArgument
@@ -72,7 +72,6 @@ log = logging.getLogger(__name__)
 Save = Callable[[CheckPass], Awaitable[None]]
 NoteDamaged = Callable[[str, Sequence[DamagedGeneration]], Awaitable[None]]
 """Receives the id of a backup, and all of its generations that no run can repair."""
-T = TypeVar("T")
 _TEXT_CHARS_MAX: Final = 1024
 
 
@@ -196,12 +195,12 @@ class Destination:
             remember_root, self._host, self._directory, address, seen
         )
 
-    async def _ask_folder(self, question: Callable[[Disk], T]) -> T | Literal[False]:
+    async def _ask_folder[T](self, question: Callable[[Disk], T]) -> T | Literal[False]:
         assert self._location.on is not None
         disk = self._location.on.disk
         try:
             return await disk.run(question, disk)
-        except (OSError, DiskNotResponding):  # A run reports the failing disk.
+        except OSError, DiskNotResponding:  # A run reports the failing disk.
             return False
 
     async def is_folder_there(self) -> bool:

@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.cluster import agreed_time
@@ -57,7 +57,6 @@ from garage_lite.services.backup.sources.source import (
     position_of,
 )
 
-T = TypeVar("T")
 RETRY_SECONDS: Final = (1, 2, 4, 8, 16)
 """The pauses after failed reads. A run takes hours, and should outlast the restart of a node."""
 _KEPT_STATE: Final = (agreed_time.STATE_NAME, *CLUSTER_STATE_NAMES)
@@ -181,7 +180,7 @@ class ClusterSource(LocalSource):
             readers.append(each._replace(needed=max(each.needed, min(overlapping, reachable))))
         return readers
 
-    async def _patiently(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def _patiently[T](self, read: Callable[[], Awaitable[T]]) -> T:
         pauses = iter(RETRY_SECONDS)
         while True:
             try:
@@ -212,5 +211,5 @@ class ClusterSource(LocalSource):
                 return await self._node.storage.blocks.get_stored(block)
             except DiskUnavailable as error:
                 raise BackupFailed(f"A block can't be read: {error.message}") from error
-            except (StorageFailed, Unavailable):
+            except StorageFailed, Unavailable:
                 return None

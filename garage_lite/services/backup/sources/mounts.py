@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.limits import MIB
@@ -20,7 +20,6 @@ from garage_lite.services.backup.location import Seen, disk_key
 
 log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 FILE_NAME: Final = "backup-mounts.json"
 ROOTS_NAME: Final = "backup-roots.json"
 FOLDERS_MAX: Final = 32
@@ -62,7 +61,7 @@ def forget_root(host: Host, metadata_dir: str, address: str) -> None:
         _write(host, metadata_dir, ROOTS_NAME, known)
 
 
-def _read(host: Host, path: str, parse: Callable[[Any], T]) -> dict[str, T]:
+def _read[T](host: Host, path: str, parse: Callable[[Any], T]) -> dict[str, T]:
     try:
         found = json.loads(read_whole(host.files, path, MIB) or b"{}")
         return {address: parse(value) for address, value in found.items()}
@@ -71,7 +70,7 @@ def _read(host: Host, path: str, parse: Callable[[Any], T]) -> dict[str, T]:
         return {}
 
 
-def _remember(
+def _remember[T](
     host: Host, metadata_dir: str, name: str, known: Mapping[str, T], address: str, value: T
 ) -> None:
     if list(known.items())[-1:] != [(address, value)]:

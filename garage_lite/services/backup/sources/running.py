@@ -236,5 +236,5 @@ class BlockHold:
             if not live_count(await self._run(rows.with_prefix, block_refs_prefix(block))):
                 return False
             return not (self._is_closed or await self._is_released(block))
-        except (GarageLiteError, OSError):
+        except GarageLiteError, OSError:
             return True

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.services.transfer.client.errors import RemoteError
-
-T = TypeVar("T")
 
 ASKED_SECONDS_MAX: Final = 3600
 
@@ -47,7 +45,7 @@ class Backoff:
         doubled_s = backoff(failures, self.first_s, self.longest_s)
         return min(max(doubled_s, retry_after_s), self.longest_s)
 
-    async def run(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Call `attempt` until it succeeds, fails permanently, or has used all attempts."""
         failures = 0
         while True:

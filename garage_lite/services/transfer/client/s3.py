@@ -153,7 +153,7 @@ class S3Client:
 
     async def list_objects(
         self, bucket: str, prefix: str = "", *, any_order: bool = False
-    ) -> AsyncGenerator[list[Listed], None]:
+    ) -> AsyncGenerator[list[Listed]]:
         """Yield non-empty pages of the keys, in UTF-8 byte order, each once.
 
         Entries that the server repeats from the previous page are dropped. Raises BadListing if
@@ -197,7 +197,7 @@ class S3Client:
             query = _given({"list-type": "2", "prefix": prefix, **position})
             try:
                 return await self._page(bucket, query, "ListBucketResult")
-            except (errors.Unsupported, errors.RequestRejected):
+            except errors.Unsupported, errors.RequestRejected:
                 if token:
                     raise
         query = _given({"prefix": prefix, "marker": after})
@@ -207,7 +207,7 @@ class S3Client:
 
     async def list_versions(
         self, bucket: str, prefix: str = "", after: str = ""
-    ) -> AsyncGenerator[list[Listed], None]:
+    ) -> AsyncGenerator[list[Listed]]:
         """Yield pages of the versions and delete markers of the keys after `after`.
 
         They are in the server's order: by key, and newest first. Raises Unsupported if the server
@@ -295,7 +295,7 @@ class S3Client:
         self.endpoint.regions.check_settings()
         try:
             await self.get_subresource(bucket, "location")  # Learns the region.
-        except (errors.Missing, errors.Denied, errors.Unsupported):
+        except errors.Missing, errors.Denied, errors.Unsupported:
             pass
         else:
             return

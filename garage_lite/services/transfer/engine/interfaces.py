@@ -14,12 +14,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from garage_lite.core.model.object_lock.retention import NO_LOCK, VersionLock
 from garage_lite.core.model.tags import Tags
-
-T = TypeVar("T")
 
 
 class TransferError(Exception):
@@ -92,7 +90,7 @@ class Details(NamedTuple):
 class TransferSource(Protocol):
     """One bucket to copy from. Every method raises TransferError."""
 
-    def listing(self) -> AsyncGenerator[History, None]:
+    def listing(self) -> AsyncGenerator[History]:
         """Yield each key, preferably in order. The engine does not repeat a failed listing."""
         ...
 
@@ -117,7 +115,7 @@ class TransferSource(Protocol):
 class KeyTransfer(Protocol):
     """The engine's services to a destination while it copies one key."""
 
-    async def retry(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def retry[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Repeat a step while it raises TemporaryError, within limits. ObjectChanged passes."""
         ...
 
@@ -133,7 +131,7 @@ class KeyTransfer(Protocol):
 class Destination(Protocol):
     """One bucket to copy to. Every method raises TransferError."""
 
-    def listing(self) -> AsyncGenerator[History, None]:
+    def listing(self) -> AsyncGenerator[History]:
         """Like `TransferSource.listing`."""
         ...
 

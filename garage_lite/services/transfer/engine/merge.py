@@ -24,7 +24,7 @@ class Pair(NamedTuple):
     """None if the destination's listing has already passed the key."""
 
 
-async def without_repeats(listing: AsyncIterator[History]) -> AsyncGenerator[History, None]:
+async def without_repeats(listing: AsyncIterator[History]) -> AsyncGenerator[History]:
     """Drop the entries that overlapping pages list twice."""
     recent: set[Entry] = set()
     earlier: set[Entry] = set()
@@ -39,7 +39,7 @@ async def without_repeats(listing: AsyncIterator[History]) -> AsyncGenerator[His
 
 async def pairs(
     source: AsyncIterator[History], destination: AsyncIterator[History], *, with_extra: bool
-) -> AsyncGenerator[Pair, None]:
+) -> AsyncGenerator[Pair]:
     """Yield every key of the source and, `with_extra`, those that only the destination listed."""
     ahead = await anext(destination, None)
     highest: str | None = None

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.services.transfer.client.backoff import Backoff
 from garage_lite.services.transfer.engine.interfaces import ObjectChanged, TemporaryError
 from garage_lite.services.transfer.engine.report import Report
 
-T = TypeVar("T")
-
 STEP_BACKOFF: Final = Backoff(attempts=7)
 
 
-async def retry(report: Report, step: Callable[[], Awaitable[T]]) -> T:
+async def retry[T](report: Report, step: Callable[[], Awaitable[T]]) -> T:
     """Return the step's result, or raise its TemporaryError once all attempts are used up. The
     report shows what the step is waiting for.
 

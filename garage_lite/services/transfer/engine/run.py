@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.tasks import cancel_and_wait
 from garage_lite.services.transfer.client.backoff import may_pass
@@ -29,8 +29,6 @@ from garage_lite.services.transfer.engine.interfaces import (
 from garage_lite.services.transfer.engine.merge import Pair, pairs, without_repeats
 from garage_lite.services.transfer.engine.report import Counts, Report
 from garage_lite.services.transfer.engine.retry import retry
-
-T = TypeVar("T")
 
 _CHANGES_MAX: Final = 4
 """How often a key may change at the source before its copy is given up."""
@@ -94,7 +92,7 @@ class _KeyTransfer:
         self._key = pair.key
         self._left = _size(pair.wanted)
 
-    async def retry(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def retry[T](self, step: Callable[[], Awaitable[T]]) -> T:
         return await retry(self._report, step)
 
     def advance(self, size: int) -> None:

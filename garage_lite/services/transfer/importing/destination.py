@@ -16,7 +16,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core import errors
 from garage_lite.core.ids import BucketId
@@ -70,8 +70,6 @@ from garage_lite.services.transfer.importing.writer import (
     storable,
 )
 
-T = TypeVar("T")
-
 SAME_CONTENT: Final = with_code(
     "The same content was already here, and keeps its own time and metadata.", "import.same_content"
 )
@@ -108,7 +106,7 @@ class LocalDestination:
         self._options = options
         self._journal = journal
 
-    async def _locally(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def _locally[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Take a step in this cluster, with retries. Its errors become those of a transfer."""
 
         async def attempt() -> T:
@@ -119,10 +117,10 @@ class LocalDestination:
 
     # --- what is here
 
-    def listing(self) -> AsyncGenerator[History, None]:
+    def listing(self) -> AsyncGenerator[History]:
         return self._histories(b"") if self._options.versions else self._objects()
 
-    async def _objects(self, prefix: bytes = b"") -> AsyncGenerator[History, None]:
+    async def _objects(self, prefix: bytes = b"") -> AsyncGenerator[History]:
         after = b""
         inclusive = False
         while True:
@@ -134,7 +132,7 @@ class LocalDestination:
                 return
             after, inclusive = page.next
 
-    async def _histories(self, prefix: bytes, limit: int = 1000) -> AsyncGenerator[History, None]:
+    async def _histories(self, prefix: bytes, limit: int = 1000) -> AsyncGenerator[History]:
         history: list[Entry] = []
         after: VersionListMarker | None = VersionListMarker(b"", None)
         while after is not None:

@@ -107,7 +107,7 @@ class FileDestination(LocalDestination):
     _checked_folder = b""
     """The folder of the last new file. No file has its name, or that of a folder above it."""
 
-    async def listing(self) -> AsyncGenerator[History, None]:
+    async def listing(self) -> AsyncGenerator[History]:
         """Yield nothing. Files come in no order, so `store` reads each key's version itself."""
         for history in list[History]():
             yield history
@@ -310,6 +310,6 @@ class FileDestination(LocalDestination):
             async with aclosing(stream):
                 async for piece in stream:
                     ours.update(piece)
-        except (errors.NotAllowedHere, errors.StorageFailed):
+        except errors.NotAllowedHere, errors.StorageFailed:
             return False
         return theirs.digest() == ours.digest()

@@ -167,7 +167,7 @@ class FolderSource:
         async with self._connected() as connection:
             await connection.send("end")
 
-    async def listing(self) -> AsyncGenerator[History, None]:
+    async def listing(self) -> AsyncGenerator[History]:
         async with self._connected() as connection:
             await connection.send("list")
             while history := await self._row(connection):
@@ -184,7 +184,7 @@ class FolderSource:
         async with aclosing(self.chunks(entry, *(span or (0, entry.size)))) as chunks:
             yield Content({}, lambda: anext(chunks, b""))
 
-    async def chunks(self, entry: Entry, at: int, end: int) -> AsyncGenerator[bytes, None]:
+    async def chunks(self, entry: Entry, at: int, end: int) -> AsyncGenerator[bytes]:
         """The last chunk comes only if all were read, and the file is still as it was listed."""
         path, chunk = entry.key.removeprefix(self._prefix), b""
         async with self._connected() as connection:

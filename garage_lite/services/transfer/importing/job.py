@@ -314,7 +314,7 @@ class ImportJob(ImportSteps):
             return False
         except remote.BadCredentials:
             raise
-        except (remote.Denied, remote.RequestRejected):
+        except remote.Denied, remote.RequestRejected:
             return None
         return _VERSIONED.search(body or b"") is not None
 

@@ -87,7 +87,7 @@ class RemoteSource:
         self._note = note
         self._tells_checksums = True
 
-    async def listing(self) -> AsyncGenerator[History, None]:
+    async def listing(self) -> AsyncGenerator[History]:
         with remote_errors(FatalError):
             if self._versions:
                 async for history in self._histories(""):
@@ -97,7 +97,7 @@ class RemoteSource:
                 for each in page:
                     yield (Entry(each.key, each.size, each.etag, each.modified_ms),)
 
-    async def _histories(self, prefix: str) -> AsyncGenerator[History, None]:
+    async def _histories(self, prefix: str) -> AsyncGenerator[History]:
         group: list[Listed] = []
         async for page in self._listings.list_versions(self._bucket, prefix):
             for each in _grouped_by_key(page, group[0].key if group else ""):
@@ -209,7 +209,7 @@ class RemoteSource:
             return await stack.enter_async_context(get(checksum=True))
         except errors.Archived:
             raise
-        except (errors.RequestRejected, errors.Unsupported):
+        except errors.RequestRejected, errors.Unsupported:
             download = await stack.enter_async_context(get())
             self._tells_checksums = False
             return download
@@ -257,7 +257,7 @@ class RemoteSource:
                 part_number=number,
                 etag=entry.etag,
             )
-        except (errors.RequestRejected, errors.Unsupported, errors.NotS3, errors.Missing):
+        except errors.RequestRejected, errors.Unsupported, errors.NotS3, errors.Missing:
             return 0
         return head.length or 0
 

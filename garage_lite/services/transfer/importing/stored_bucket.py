@@ -57,7 +57,7 @@ class StoredBucket(StoredSource[tuple[BlockHash]]):
         except BlockMissing as error:
             raise ObjectError(_NO_CONTENT) from error
 
-    async def listing(self) -> AsyncGenerator[History, None]:
+    async def listing(self) -> AsyncGenerator[History]:
         async with aclosing(entries(self)) as listed:
             async for each in listed:
                 if isinstance(each, DamagedEntry):  # `version` reports it.
@@ -102,7 +102,7 @@ class StoredBucket(StoredSource[tuple[BlockHash]]):
         async with aclosing(self._plain_chunks(version)) as chunks:
             yield Content(dict(version.headers), lambda: anext(chunks, b""))
 
-    async def _plain_chunks(self, version: ObjectVersion) -> AsyncGenerator[bytes, None]:
+    async def _plain_chunks(self, version: ObjectVersion) -> AsyncGenerator[bytes]:
         try:
             key = await content_key(self._storage, version.meta.encryption, None)
             async with aclosing(self._chunks(version, key)) as chunks:

@@ -29,7 +29,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
 from itertools import accumulate, pairwise
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 from urllib.parse import quote, urlencode
 
 from garage_lite.core.errors import IncompleteBody
@@ -58,7 +58,6 @@ from garage_lite.services.transfer.mirror.record import CLOCK_MARGIN_MS, MirrorR
 from garage_lite.services.transfer.mirror.uploads import Uploads
 from garage_lite.web.s3.protocol.headers import STORED
 
-T = TypeVar("T")
 Span = tuple[int, int]
 
 SOURCE_ETAG: Final = "x-amz-meta-garage-lite-etag"
@@ -258,14 +257,14 @@ class RemoteDestination:
             return ObjectError(error.message)
         return FatalError(error.message)
 
-    async def _retry(self, transfer: KeyTransfer, step: Callable[[], Awaitable[T]]) -> T:
+    async def _retry[T](self, transfer: KeyTransfer, step: Callable[[], Awaitable[T]]) -> T:
         async def attempt() -> T:
             async with self._translated():
                 return await step()
 
         return await transfer.retry(attempt)
 
-    async def listing(self) -> AsyncGenerator[History, None]:
+    async def listing(self) -> AsyncGenerator[History]:
         async with self._translated():
             async for page in self._client.list_objects(self._bucket, self._prefix):
                 for each in page:
@@ -441,7 +440,7 @@ class RemoteDestination:
                 await asyncio.to_thread(digest.update, chunk)
         return digest.digest()
 
-    async def _body(self, copy: _Copy, span: Span) -> AsyncGenerator[Buffer, None]:
+    async def _body(self, copy: _Copy, span: Span) -> AsyncGenerator[Buffer]:
         async with copy.source.open(copy.entry, span) as content:
             while chunk := await content.read():
                 async for piece in self._pacer.pieces(chunk):

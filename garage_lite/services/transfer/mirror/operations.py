@@ -126,7 +126,7 @@ def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
     """Return a global alias or else the short id, or None if the bucket does not exist."""
     try:
         bucket = context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket_id)))
-    except (NoSuchBucket, ValueError):
+    except NoSuchBucket, ValueError:
         return None
     aliases = (name for name, is_set in bucket.aliases.items() if is_set)
     return min(aliases, default=bucket_id[:16])

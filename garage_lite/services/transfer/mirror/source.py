@@ -62,7 +62,7 @@ class LocalSource:
         self._catalog = catalog
         self._bucket = bucket
 
-    async def listing(self) -> AsyncGenerator[History, None]:
+    async def listing(self) -> AsyncGenerator[History]:
         after = b""
         while True:
             with _local_errors():
@@ -124,7 +124,7 @@ class LocalSource:
 
     async def _chunks(
         self, entry: Entry, version: ObjectVersion, span: tuple[int, int]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         try:
             with _local_errors():
                 try:
@@ -135,7 +135,7 @@ class LocalSource:
                 async with aclosing(stream):
                     async for chunk in stream:
                         yield chunk
-        except (ObjectError, TemporaryError):
+        except ObjectError, TemporaryError:
             await self._version(entry)  # Raises ObjectChanged if that is the cause.
             raise
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import Any, Final, NamedTuple, Self, TypeVar
+from typing import Any, Final, NamedTuple, Self
 
 import aiohttp
 
@@ -24,8 +24,6 @@ from garage_lite.services.transfer.client.bodies import read_chunks
 from garage_lite.services.transfer.client.connection import connection_error, trusting
 from garage_lite.services.transfer.client.endpoint import split_url
 from garage_lite.web.http.middleware import SERVER
-
-T = TypeVar("T")
 
 LIST_MAX: Final = 10_000
 """A list of this length may have been cut off by the server."""
@@ -115,20 +113,20 @@ class GarageAdmin:
     async def key(self, key_id: str) -> KeyInfo:
         return await self._call("GetKeyInfo", {"id": key_id, "showSecretKey": "true"}, _key_info)
 
-    def _list(self, read: Callable[[Any], T], rows: Any) -> list[T]:
+    def _list[T](self, read: Callable[[Any], T], rows: Any) -> list[T]:
         if not isinstance(rows, list):
             raise TypeError
         if len(rows) >= LIST_MAX:
             raise errors.ResponseTooLarge(f"{self._host} has {LIST_MAX} or more keys or buckets.")
         return [read(row) for row in rows]
 
-    async def _call(self, operation: str, query: dict[str, str], read: Callable[[Any], T]) -> T:
+    async def _call[T](self, operation: str, query: dict[str, str], read: Callable[[Any], T]) -> T:
         body = None
         if self._version != 1:
             try:
                 body = await self._backoff.run(partial(self._get, f"/v2/{operation}", query))
                 self._version = 2
-            except (errors.RequestRejected, errors.Missing):
+            except errors.RequestRejected, errors.Missing:
                 if self._version == 2:
                     raise
         if body is None:
@@ -137,7 +135,7 @@ class GarageAdmin:
             self._version = 1
         try:
             return read(json.loads(body))
-        except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        except ValueError, TypeError, LookupError, AttributeError, RecursionError:
             raise self._not_garage() from None
 
     async def _get(self, path: str, query: dict[str, str]) -> bytes:
@@ -160,7 +158,7 @@ class GarageAdmin:
         try:
             fields = json.loads(body)
             code, message = _text(fields["code"]), _text(fields["message"])
-        except (ValueError, TypeError, LookupError, RecursionError):
+        except ValueError, TypeError, LookupError, RecursionError:
             if status < 500 and status != 429:
                 return self._not_garage()
             code = message = ""

@@ -120,7 +120,7 @@ class SettingsWriter:
                 return False
             try:
                 await self._store(bucket, item, wanted)
-            except (Unavailable, NoSuchBucket):
+            except Unavailable, NoSuchBucket:
                 raise
             except GarageLiteError as error:
                 self._notes.skip(name, error.message)

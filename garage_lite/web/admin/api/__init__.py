@@ -16,13 +16,10 @@ Each other module has the types of one subject.
 from __future__ import annotations
 
 from importlib import import_module
-from typing import Any, Generic, TypeVar, overload
-
-Request = TypeVar("Request")
-Response = TypeVar("Response")
+from typing import Any, overload
 
 
-class Signature(Generic[Request, Response]):
+class Signature[Request, Response]:
     """The name of an operation and, for mypy, the types of its request and its response."""
 
     __slots__ = ("_annotation", "name")
@@ -42,7 +39,7 @@ class Signature(Generic[Request, Response]):
         return getattr(import_module(f"{__name__}.{module}"), name)
 
 
-class Operation(Signature[Request, Response]):
+class Operation[Request, Response](Signature[Request, Response]):
     """An operation on the cluster, or on the node that receives it."""
 
     __slots__ = ()
@@ -58,7 +55,7 @@ class Operation(Signature[Request, Response]):
         return Call(self.name, request)
 
 
-class NodeOperation(Signature[Request, Response]):
+class NodeOperation[Request, Response](Signature[Request, Response]):
     """An operation that runs on the nodes that the parameter `node` selects. Its types are those of
     one node's request and response. See fan_out.py."""
 
@@ -74,17 +71,17 @@ class NodeOperation(Signature[Request, Response]):
         return NodeCall(self.name, request)
 
 
-class _Prepared(Generic[Response]):
+class _Prepared[Response]:
     def __init__(self, name: str, request: object) -> None:
         self.name = name
         self.request = {} if request is None else request
 
 
-class Call(_Prepared[Response]):
+class Call[Response](_Prepared[Response]):
     """An operation with its request. Whatever sends it returns a `Response`."""
 
 
-class NodeCall(_Prepared[Response]):
+class NodeCall[Response](_Prepared[Response]):
     """A per-node operation with the request for each node."""
 
 

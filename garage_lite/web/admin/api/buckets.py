@@ -126,7 +126,7 @@ class LifecycleTag(TypedDict):
 class LifecycleFilter(TypedDict, total=False):
     """The objects to which a lifecycle rule applies."""
 
-    And: "LifecycleFilter | None"
+    And: LifecycleFilter | None
     """Conditions that must all hold"""
     Prefix: str | None
     """Key prefix"""

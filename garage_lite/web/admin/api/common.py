@@ -1,8 +1,6 @@
 """The types and annotations that the other modules of this package share."""
 
-from typing import Annotated, Final, Generic, NotRequired, TypedDict, TypeVar
-
-T = TypeVar("T")
+from typing import Annotated, Final, NotRequired, TypedDict
 
 
 class Schema:
@@ -35,7 +33,7 @@ class NodeSelection(TypedDict):
     """The request for each node, which that node validates"""
 
 
-class MultiResponse(TypedDict, Generic[T]):
+class MultiResponse[T](TypedDict):
     """The responses of the selected nodes."""
 
     success: dict[str, T]

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final, TypedDict, Unpack
 
-from garage_lite.web.admin.api import NodeOperation, Request, Response, Signature
+from garage_lite.web.admin.api import NodeOperation, Signature
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.members import MemberRule
 
 Authorize = Callable[[str], Awaitable[object]]
 """Raises AdminError unless the caller may call the operation with this name."""
-Run = (
+type Run[Request, Response] = (
     Callable[[Any, Request], Awaitable[Response]]
     | Callable[[Any, Request, Authorize], Awaitable[Response]]
 )
@@ -102,7 +102,7 @@ class _Options(TypedDict, total=False):
     members: MemberRule
 
 
-def reads(
+def reads[Request, Response](
     signature: Signature[Request, Response],
     *,
     post: Body | None = None,
@@ -113,7 +113,7 @@ def reads(
     return lambda run: AdminOperation(signature, run, method, body, False, None, **options)
 
 
-def changes(
+def changes[Request, Response](
     signature: Signature[Request, Response],
     *,
     password: bool,

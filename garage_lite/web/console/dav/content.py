@@ -66,7 +66,7 @@ async def _readable_file(files: Tree, path: bytes) -> File | None:
     """Return the file at a path, or None for a folder. Raises NoSuchKey or AccessDenied."""
     try:
         return await files.stat(path)  # Most requests name a file exactly, and need one lookup.
-    except (NoSuchKey, AccessDenied):
+    except NoSuchKey, AccessDenied:
         name = await files.locate(path)
     files.require_shown(name)
     if name.is_folder:

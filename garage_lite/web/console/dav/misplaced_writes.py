@@ -57,7 +57,7 @@ def _written_target(request: DavRequest) -> Target | None:
         return None
     try:
         return Target.parse(request.header("destination") or "")
-    except (DavError, KeyTooLong):  # The source was refused before this header was read.
+    except DavError, KeyTooLong:  # The source was refused before this header was read.
         return None
 
 

@@ -59,8 +59,8 @@ async def find(request: DavRequest) -> HttpResponse:
 
 
 async def _framed(
-    piece: bytes, rest: AsyncGenerator[bytes, None], *, is_chunked: bool
-) -> AsyncGenerator[bytes, None]:
+    piece: bytes, rest: AsyncGenerator[bytes], *, is_chunked: bool
+) -> AsyncGenerator[bytes]:
     """Yield the first piece of a body and then the rest. Only a whole body gets the last chunk."""
     async with aclosing(rest):
         while piece:
@@ -91,7 +91,7 @@ class _Listing:
         # Since macOS 15.4, Finder takes 90 seconds to mount a drive that has these properties.
         self._shows_usage = asks_for_usage and not is_finder(request.http.headers)
 
-    async def pieces(self, depth: str) -> AsyncGenerator[bytes, None]:
+    async def pieces(self, depth: str) -> AsyncGenerator[bytes]:
         """Yield the XML document in pieces of about `_PIECE_CHARS`."""
         _Listing._streams += 1
         try:

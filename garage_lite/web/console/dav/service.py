@@ -180,7 +180,7 @@ class Drive:
         try:
             target = Target.parse(url)
             bucket = node.s3.catalog.resolve(target.bucket, key_id)
-        except (DavError, CallerError):  # The URL names no file that could be deleted.
+        except DavError, CallerError:  # The URL names no file that could be deleted.
             return
         self._failed_uploads.add_path(key_id, bucket.id, target.path, self._console.now_s)
 

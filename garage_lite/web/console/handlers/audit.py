@@ -56,7 +56,7 @@ def bucket_name(admin: AdminContext, bucket_id: str) -> str:
     """Return a bucket's name as the console shows it, or else the start of its id."""
     try:
         bucket = admin.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket_id)))
-    except (NoSuchBucket, ValueError):
+    except NoSuchBucket, ValueError:
         return bucket_id[:16]
     names = sorted((name for name, _ in bucket.aliases.items()), key=lambda name: "." in name)
     names += [name for key_id, name in local_aliases_of(bucket) if admin.catalog.key(key_id)]

@@ -113,7 +113,7 @@ def _parse_response(raw: bytearray) -> dict[str, Any]:
     """Parse a response as a JSON object. Raises Unavailable."""
     try:
         found = json.loads(raw)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     if not isinstance(found, dict):
         raise Unavailable("The device at that address is not a Garage Lite box.")

@@ -152,7 +152,7 @@ def _with_targets(ctx: RequestContext, fields: dict[str, Any]) -> Selection:
     targets = _keys(ctx, fields["targets"], "targets")
     if not keys or len(keys) != len(targets):
         raise _invalid(ctx, "targets")
-    items = sorted(map(Item, keys, targets))
+    items = sorted(map(Item, keys, targets, strict=True))
     changes_type = any(item.is_folder != item.target.endswith(b"/") for item in items)
     is_nested = any(len(outermost(names)) < len(names) for names in (keys, targets))
     if changes_type or is_nested:

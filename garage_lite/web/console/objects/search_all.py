@@ -58,7 +58,7 @@ async def _search(ctx: RequestContext, bucket: Bucket, words: str) -> dict[str, 
     files = Files(ctx.node.s3, principal_of(ctx), bucket)
     try:
         matches = await files.search_small(words, BUCKET_KEYS_MAX)
-    except (AccessDenied, NoSuchBucket):
+    except AccessDenied, NoSuchBucket:
         return {}
     except Unavailable:
         matches = None  # The bucket's own search reports the error, beside the others' matches.

@@ -60,9 +60,7 @@ async def fits(files: Files, selection: Selection) -> bool:
     return True
 
 
-async def zipped(
-    files: Files, selection: Selection, report_name: str
-) -> AsyncGenerator[bytes, None]:
+async def zipped(files: Files, selection: Selection, report_name: str) -> AsyncGenerator[bytes]:
     """Yield the zip archive.
 
     Objects that cannot be read (deleted in the meantime, or encrypted with SSE-C) are listed in a

@@ -451,7 +451,7 @@ def timestamp_of(date: str) -> str:
         parsed = parsedate_to_datetime(date)
         # A date without a zone (`-0000`) is in UTC.
         moment = parsed.astimezone(UTC) if parsed.tzinfo else parsed
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return date
     return moment.strftime("%Y%m%dT%H%M%SZ")
 

@@ -156,7 +156,7 @@ def _size(header: Header, form: ChunkedVariant | None) -> int | None:
 def _content_md5(text: str) -> bytes:
     try:
         value = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         value = b""
     if len(value) != 16:
         raise S3Error(

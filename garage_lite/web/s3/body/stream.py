@@ -165,7 +165,7 @@ class RequestBody:
                 "Your socket connection to the server was not read from or written to within the"
                 " timeout period.",
             ) from error
-        except (OSError, S3Error):
+        except OSError, S3Error:
             raise
         except Exception as error:  # aiohttp raises several classes for a broken body
             raise IncompleteBody from error

@@ -7,7 +7,7 @@ rest of it would delete too much.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.model.lifecycle import (
     LifecycleDocument,
@@ -28,8 +28,6 @@ from garage_lite.web.s3.protocol.responses import malformed_xml
 from garage_lite.web.s3.protocol.tags import read_tags
 from garage_lite.web.s3.protocol.unsupported import NO_TIERS, not_implemented
 from garage_lite.web.s3.protocol.xml import Element
-
-T = TypeVar("T")
 
 MISSING: Final = ("NoSuchLifecycleConfiguration", "The lifecycle configuration does not exist")
 _RULE: Final = frozenset(
@@ -182,7 +180,7 @@ def _exact(element: Element) -> str:
     return element.text
 
 
-def _required(value: T | None) -> T:
+def _required[T](value: T | None) -> T:
     if value is None:
         raise malformed_xml()
     return value

@@ -28,7 +28,7 @@ def decode_token(token: str) -> ListMarker:
     try:
         data = base64.b64decode(token, altchars=b"-_", validate=True)
         data[1:].decode()
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         data = b""
     if data[:1] not in (b"i", b"x") or len(data) > STORED_KEY_BYTES_MAX + 1:
         raise S3Error(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from garage_lite.core.model.setting_json import without_none
 from garage_lite.core.model.website import (
@@ -23,8 +23,6 @@ from garage_lite.web.s3.protocol.config_xml import (
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.responses import malformed_xml
 from garage_lite.web.s3.protocol.xml import Element
-
-T = TypeVar("T")
 
 MISSING: Final = (
     "NoSuchWebsiteConfiguration",
@@ -181,6 +179,6 @@ def _values(element: Element, names: frozenset[str]) -> dict[str, str]:
     return {child.name: child.text for child in element.children}
 
 
-def _inner(element: Element, name: str, read: Callable[[Element], T]) -> T | None:
+def _inner[T](element: Element, name: str, read: Callable[[Element], T]) -> T | None:
     child = element.child(name)
     return None if child is None else read(child)

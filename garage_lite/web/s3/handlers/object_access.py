@@ -81,7 +81,7 @@ async def authorize_copy(
 
     try:
         check(await context.objects.head(source.bucket.id, source.key, source.version_id))
-    except (NoSuchKey, NoSuchVersion):
+    except NoSuchKey, NoSuchVersion:
         require(source.load(None))
         if not granted and not may_list_key(source):
             raise denial(request, action, source.bucket) from None
@@ -95,7 +95,7 @@ async def is_visible_source(context: S3Context, source: RequestFacts) -> bool:
     """
     try:
         version = await context.objects.head(source.bucket.id, source.key, source.version_id)
-    except (NoSuchKey, NoSuchVersion):
+    except NoSuchKey, NoSuchVersion:
         return False
     bind_variables(context.catalog, source.request, source.bucket)
     source.is_source = True

@@ -184,7 +184,7 @@ async def _archive(visit: Visit, path: str) -> HttpResponse:
 
 async def _archive_body(
     visit: Visit, selection: Selection, is_chunked: bool
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Raise Refusal or yield an empty chunk, and then yield the body."""
     files, state = visit.files, visit.context.links
     if state.archives >= LINK_ARCHIVES_MAX:

@@ -60,7 +60,7 @@ async def _delivered_size(files: Files, key: bytes) -> int | None:
     """Return a file's size, or None if the link would refuse its download."""
     try:
         version = (await files.stat(key)).version
-    except (AccessDenied, NoSuchKey):
+    except AccessDenied, NoSuchKey:
         return None
     return None if version.meta.needs_customer_key else version.size
 

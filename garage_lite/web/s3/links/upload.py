@@ -153,7 +153,7 @@ async def _store(visit: Visit, key: bytes, size: int) -> None:
             await visit.files.write(key, body, _headers(visit.request, key), replaces=())
         except LinkFull as error:
             raise _full(visit) from error
-        except (QuotaExceeded, DiskFull, PreconditionFailed):
+        except QuotaExceeded, DiskFull, PreconditionFailed:
             # After any other error, the file may have been stored.
             if body.is_counted:
                 await usage.undo(visit.link, size)

@@ -311,7 +311,7 @@ def decode_checksum(algorithm: str, text: str) -> bytes | None:
     """Decode a base64 checksum. Return None if it is invalid or has the wrong length."""
     try:
         value = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
     return value if len(value) == DIGEST_BYTES[algorithm] else None
 
@@ -434,7 +434,7 @@ def parse_http_date(date: str | None) -> int | None:
         return None
     try:
         moment = parsedate_to_datetime(date)
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None
     return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import pytest
 
@@ -16,13 +15,11 @@ from garage_lite.core.store.password_hash import PasswordHasher
 from tests.core.cluster.replicas import Replicas
 from tests.sim.harness.loop import run
 
-T = TypeVar("T")
-
 
 class AtOnce(PasswordHasher):
     """A hasher that runs inline, because virtual time would not wait for a thread."""
 
-    async def _run_queued(self, work: Callable[[], T]) -> T:
+    async def _run_queued[T](self, work: Callable[[], T]) -> T:
         return work()
 
 

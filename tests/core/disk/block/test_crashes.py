@@ -66,7 +66,7 @@ def test_a_call_that_fails_is_never_acknowledged(error: int, forever: bool) -> N
         world.files.fail_nth(nth, error, forever=forever)
         try:
             await world.script()
-        except (DataDirError, DiskFull, StorageFailed):  # the store did not open
+        except DataDirError, DiskFull, StorageFailed:  # the store did not open
             world.refused += 1
         calls, world.files.calls = world.files.calls, 0
         world.files.fail_if(None)

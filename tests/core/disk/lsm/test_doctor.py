@@ -96,7 +96,7 @@ def answers(files: SimFiles) -> Answers | None:
     async def ask() -> Answers | None:
         try:
             store = await open_store(files)
-        except (StorageFailed, DataDirError):
+        except StorageFailed, DataDirError:
             return None
         found: Answers = {}
         for key in KEYS:

@@ -60,7 +60,7 @@ async def write_through(files: SimFiles, chance: random.Random, count: int) -> l
         for rows in group:
             try:
                 futures.append((rows, store.commit(rows)))
-            except (DiskFull, Unavailable):
+            except DiskFull, Unavailable:
                 assert store.status().failed or store.status().disk_full
         await asyncio.gather(*[future for _, future in futures], return_exceptions=True)
         for rows, future in futures:
@@ -106,7 +106,7 @@ def test_whichever_call_fails_nothing_acknowledged_is_lost(error: int, forever: 
         files.fail_nth(nth, error, forever=forever)
         try:
             states = run(write_through(files, random.Random(3), count), 3)
-        except (StorageFailed, DataDirError, DiskFull):
+        except StorageFailed, DataDirError, DiskFull:
             states = [{}]  # the store did not open
             refused += 1
         files.fail_if(None)

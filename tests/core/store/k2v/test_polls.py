@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeVar
 
 import pytest
 
@@ -20,10 +19,9 @@ from tests.core.cluster.rows import simulated
 from tests.core.store.k2v.nodes import BUCKET, PK, K2vNodes
 
 NODES = pytest.mark.parametrize("nodes", [1, 3])
-T = TypeVar("T")
 
 
-async def within(seconds: float, work: Awaitable[T]) -> T:
+async def within[T](seconds: float, work: Awaitable[T]) -> T:
     async with asyncio.timeout(seconds):
         return await work
 

@@ -48,7 +48,9 @@ def starts(*rates, storing=0.0, syncing=0.0, uploads=None):
         return began - sent
 
     async def receive_all():
-        return await asyncio.gather(*map(receive, rates, uploads or [UPLOAD] * len(rates)))
+        return await asyncio.gather(
+            *map(receive, rates, uploads or [UPLOAD] * len(rates), strict=True)
+        )
 
     found = run(receive_all())
     assert not turns._locks

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from threading import get_ident
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -31,8 +31,6 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey, DeleteResult
 from tests.core.store.world import World
-
-T = TypeVar("T")
 
 KEY = b"key"
 VERSIONS = 100_000
@@ -93,7 +91,7 @@ def blocks_read() -> Iterator[list[int]]:
         yield found
 
 
-async def bounded(verb: Awaitable[T]) -> T:
+async def bounded[T](verb: Awaitable[T]) -> T:
     """Return the result of the operation, and assert that it decoded at most BLOCKS_MAX blocks."""
     with blocks_read() as read:
         result = await verb

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import closing
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.directories import BlockDirectory
@@ -19,8 +19,6 @@ from garage_lite.core.workers.block.emptying.copying import pack_sizes, room_of,
 from garage_lite.core.workers.block.emptying.service import EmptyingJobs
 from garage_lite.core.workers.runtime.job import JobState
 
-D = TypeVar("D")
-
 _FAILURES_MAX: Final = 8
 
 
@@ -30,7 +28,7 @@ class Step(NamedTuple):
     obstacle: str | None = None
 
 
-def plan_moves(
+def plan_moves[D](
     packs: Mapping[D, Mapping[bytes, int]], weights: Mapping[D, int]
 ) -> Iterator[tuple[bytes, D, D]]:
     """Yield each pack to move with its source and target, given the sizes of the packs.
