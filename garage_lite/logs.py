@@ -31,6 +31,7 @@ from contextlib import nullcontext
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final, TextIO
+lazy from logging.handlers import SysLogHandler
 
 PACKAGE: Final = "garage_lite"
 SYSLOG: Final = "/dev/log"
@@ -122,7 +123,6 @@ def handler_for(
         return environ.get(name, "").lower() not in ("", "0", "false", "no")
 
     if wants("GARAGE_LOG_TO_SYSLOG"):
-        from logging.handlers import SysLogHandler
 
         class Syslog(SysLogHandler):
             def handleError(self, record: logging.LogRecord) -> None:

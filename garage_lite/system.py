@@ -12,13 +12,13 @@ import resource
 import select
 import time
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
+lazy import calendar
+lazy from datetime import UTC, datetime, timedelta
 
 from garage_lite.core import optional
 from garage_lite.core.ports import Clock
-
-if TYPE_CHECKING:
-    from garage_lite.systemd import SystemdNotifier
+lazy from garage_lite.systemd import SystemdNotifier
 
 _STATM: Final = "/proc/self/statm"
 """Memory usage in pages. The second field is the resident set, and the third is its file-backed
@@ -92,9 +92,6 @@ def offset_ms(at_ms: int) -> int:
 
 def _before_2038(seconds: int) -> int:
     """Return the same date and time in the last year before 2038 that has the same calendar."""
-    import calendar
-    from datetime import UTC, datetime, timedelta
-
     moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=seconds % _CALENDAR_CYCLE_SECONDS)
     february = calendar.monthrange(moment.year, 2)  # its first weekday and its length
     year = max(each for each in range(2010, 2038) if calendar.monthrange(each, 2) == february)
@@ -125,8 +122,6 @@ def raise_open_files_limit() -> None:
 
 def systemd_notifier() -> SystemdNotifier:
     """Return a notifier for the service manager that started this process, if there is one."""
-    from garage_lite.systemd import SystemdNotifier  # imported late: CLI commands do not need it
-
     return SystemdNotifier(os.environ, os.getpid(), lambda: time.monotonic_ns() // 1000)
 
 

@@ -9,12 +9,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from decimal import Decimal
 
 from garage_lite.core.text.normalize import plain, unquote
-
-if TYPE_CHECKING:
-    from decimal import Decimal
 
 _NUMBER: Final = r"(\d{1,3}(?:[ ']\d{3})+(?:[.,]\d+)?|[.,]?\d+(?:[.,]\d+)*)"
 _SIZE: Final = re.compile(rf"{_NUMBER}\s*([a-z]*)", re.ASCII)
@@ -117,8 +115,6 @@ def _number(digits: str, text: str) -> Decimal | None:
     A single point is always a decimal point, as in Garage. Raises ValueError, which quotes `text`,
     if a single comma could be either.
     """
-    from decimal import Decimal  # It takes 0.3 MiB, and most nodes never parse a number.
-
     digits = re.sub("[ ']", "", digits)
     if re.fullmatch(r"[1-9]\d{0,2},\d{3}", digits):
         whole, decimal = digits.replace(",", ""), Decimal(digits.replace(",", ".")).normalize()

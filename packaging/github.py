@@ -19,7 +19,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import build
 import environment
@@ -27,9 +27,8 @@ import publishing
 import registry
 import release
 from builders import freezing, publisher, repository
-
-if TYPE_CHECKING:
-    from github_releases import Repository
+lazy import feeds
+lazy from github_releases import Repository
 
 GITHUB_REGISTRY: Final = "ghcr.io"
 INSTRUCTIONS: Final = """\
@@ -150,8 +149,6 @@ def sign() -> Path:
 
 def upload() -> str:
     """Push the container image of dist/release, and publish that folder as a GitHub Release."""
-    import feeds
-
     folder = build.DIST / "release"
     if publishing.LIST in (folder / "SHA256SUMS").read_text().split():
         raise SystemExit(f"{folder} was built with the address of another server")
@@ -181,8 +178,6 @@ def _push_image(folder: Path, version: str) -> str:
 
 def renew() -> str:
     """Extend the validity of the list in the latest GitHub Release."""
-    import feeds
-
     if not (current := (hosted := _repository()).current()):
         return "No release is published yet."
     published = feeds.read_published(hosted.address(current["tag_name"]))
@@ -200,8 +195,6 @@ def renew() -> str:
 
 
 def _repository() -> Repository:
-    from github_releases import Repository
-
     api = _optional("GITHUB_API_URL") or "https://api.github.com"
     return Repository(f"{api}/repos/{_required('GITHUB_REPOSITORY')}", _required("GITHUB_TOKEN"))
 

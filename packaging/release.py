@@ -32,19 +32,26 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from nacl.signing import SigningKey
 
 import build
 import environment
 import publishing
 from builders import download_page, freezing, inventory, publisher, repository, roots
 from builders.architectures import ARCHITECTURES
-
-if TYPE_CHECKING:
-    from nacl.signing import SigningKey
-
-    import feeds
-    from garage_lite.updates.feed import Keys
+lazy import feeds
+lazy import watch
+lazy from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
+lazy from garage_lite.core.wire.hello import PREVIOUS_VERSION
+lazy from garage_lite.updates.feed import Keys, keys_of
+lazy from garage_lite.updates.manifest import (
+    MANIFEST_NAME,
+    Artifact,
+    ReleaseManifest,
+    signed_header,
+)
 
 NAMES: Final = {
     "program": re.compile(r"garage-lite-(?P<version>[^-_]+)-(?P<arch>[a-z0-9]+)"),
@@ -154,8 +161,6 @@ def _add_previous_options(verb: argparse.ArgumentParser, *, required: bool) -> N
 
 def make_release(arguments: argparse.Namespace) -> Path:
     """Check the inputs, build and sign everything, and return the folder to publish."""
-    from garage_lite.updates.feed import Keys
-
     key = read_key(arguments.key)
     if arguments.second_key == bytes(key).hex():
         raise SystemExit("--second-key is the secret of --key: give another key's public half")
@@ -188,8 +193,6 @@ def build_release(arguments: argparse.Namespace) -> Path:
 
 def sign_release(arguments: argparse.Namespace) -> Path:
     """Sign a copy of what `build_release` made, and return the folder to publish."""
-    from garage_lite.updates.feed import keys_of
-
     publishing.require_unsigned(arguments.folder)
     record = json.loads((arguments.folder / publishing.BUILD_RECORD).read_text())
     if record["version"] != freezing.version():
@@ -221,9 +224,6 @@ def _built(
 
 def _plan(arguments: argparse.Namespace, keys: Keys) -> feeds.Plan:
     """Check the options of signing against the previous release."""
-    import feeds
-    from garage_lite.core.wire.hello import PREVIOUS_VERSION
-
     secrets = [read_key(file) for file in (arguments.key, arguments.offline_key) if file]
     previous = None
     if arguments.previous:
@@ -234,8 +234,6 @@ def _plan(arguments: argparse.Namespace, keys: Keys) -> feeds.Plan:
 
 
 def _sign_folder(folder: Path, arguments: argparse.Namespace, plan: feeds.Plan) -> None:
-    import feeds
-
     url = json.loads((folder / publishing.BUILD_RECORD).read_text())["url"]
     (folder / publishing.BUILD_RECORD).unlink()
     key, version, now_s = read_key(arguments.key), freezing.version(), int(time.time())
@@ -260,9 +258,6 @@ def _sign_folder(folder: Path, arguments: argparse.Namespace, plan: feeds.Plan) 
 def renew_release(arguments: argparse.Namespace) -> Path:
     """Give the list and the apt repository new dates. Only text that these keys have signed before
     is signed again, so the folder may be a download."""
-    import feeds
-    from garage_lite.updates.manifest import MANIFEST_NAME
-
     folder: Path = arguments.folder
     key, signers, now_s = read_key(arguments.key), arguments.gpg_key, int(time.time())
     repository.require_key(*signers)
@@ -303,8 +298,6 @@ def _replace_files(source: Path, target: Path, names: Sequence[str]) -> None:
 
 
 def watch_release(place: str) -> None:
-    import watch
-
     needs_attention = False
     for finding in watch.findings(place, datetime.datetime.now(datetime.UTC).date()):
         print(finding, flush=True)
@@ -315,8 +308,6 @@ def watch_release(place: str) -> None:
 
 
 def read_key(file: Path) -> SigningKey:
-    from nacl.signing import SigningKey
-
     if file.suffix == ".pub":
         raise SystemExit(f"{file} is a public key: signing needs the secret one")
     try:
@@ -341,8 +332,6 @@ def with_packages() -> None:
 
 def make_key(file: Path) -> None:
     """Never over another one. The key is for its owner's eyes alone."""
-    from nacl.signing import SigningKey
-
     key = SigningKey.generate()
     try:
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -357,10 +346,6 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str) -> list[Path
     """The updates made, first the one that carries nothing. `version`: of this tree, which the
     files must be built from, for it tells what data they read and write, and which release they
     work beside."""
-    from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
-    from garage_lite.core.wire.hello import PREVIOUS_VERSION
-    from garage_lite.updates.manifest import MANIFEST_NAME, Artifact, ReleaseManifest, signed_header
-
     if len({file.resolve().parent for file in files}) != 1:
         raise SystemExit("the files of a release lie in one folder")
     products = []

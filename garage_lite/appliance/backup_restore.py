@@ -54,6 +54,10 @@ from garage_lite.web.console.state.machine import (
     RestorePlan,
 )
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
+lazy from garage_lite.services.backup.restore.destination import Destination
+lazy from garage_lite.services.backup.restore.run import DataMissing, restore
+lazy from garage_lite.services.friends.codes import decode_recovery
+lazy from garage_lite.services.friends.recovery import usable_history
 
 log = logging.getLogger(__name__)
 
@@ -109,9 +113,6 @@ class BackupRestore:
         return await self._search.generations(backup, access)
 
     async def states(self, recovery_code: str) -> list[tuple[int, bool]]:
-        from garage_lite.services.friends.codes import decode_recovery
-        from garage_lite.services.friends.recovery import usable_history
-
         found = await usable_history(decode_recovery(recovery_code), Host().entropy)
         return [(each.time_us, each.size is None) for each in found]
 
@@ -167,8 +168,6 @@ class BackupRestore:
             self._files.sync_directory(self._directory)
 
     async def _run(self, plan: RestorePlan, is_continued: bool) -> None:
-        from garage_lite.services.backup.restore.run import DataMissing
-
         try:
             if not await self.commit():
                 await self._keep_trying(plan, is_continued)
@@ -196,8 +195,6 @@ class BackupRestore:
 
     async def _keep_trying(self, plan: RestorePlan, is_continued: bool) -> None:
         """A restore that continues also waits for a destination that it has not reached yet."""
-        from garage_lite.services.backup.restore.run import DataMissing
-
         started_s, self._can_cancel = _now_s(), True
         try:
             while True:
@@ -221,9 +218,6 @@ class BackupRestore:
             log.error("The restore will not continue by itself after a reboot: %s", error)
 
     async def _restore(self, plan: RestorePlan) -> None:
-        from garage_lite.services.backup.restore.destination import Destination
-        from garage_lite.services.backup.restore.run import restore
-
         saving: list[asyncio.Task[None]] = []
 
         def report(progress: Progress) -> None:

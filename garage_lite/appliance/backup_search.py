@@ -12,7 +12,7 @@ import re
 from collections import deque
 from collections.abc import AsyncIterator
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.mounts import disk_holding, model, mounts
@@ -24,9 +24,16 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.left_out import left_out_of, listed
 from garage_lite.services.backup.location import Location, normal_address
 from garage_lite.web.console.state.machine import BackupAccess, FoundBackup
-
-if TYPE_CHECKING:
-    from garage_lite.services.friends.recovery import Recovered
+lazy from garage_lite.services.backup.opening.connect import describe
+lazy from garage_lite.services.backup.passphrase import normal_passphrase
+lazy from garage_lite.services.backup.repository.backend import (
+    KEY_FILE,
+    ROOT,
+    ROOT_COPY,
+    WrongPassphrase,
+)
+lazy from garage_lite.services.friends.codes import decode_recovery
+lazy from garage_lite.services.friends.recovery import Recovered, recover
 
 log = logging.getLogger(__name__)
 
@@ -41,9 +48,6 @@ _SYSTEM_PATHS: Final = ("/boot", "/efi", "/snap", "/etc", "/usr", "/nix")
 
 async def read_generations(place: FoundBackup, location: Location) -> list[FoundBackup]:
     """Return the generations of a backup, newest first, or one entry that says why not."""
-    from garage_lite.services.backup.opening.connect import describe
-    from garage_lite.services.backup.repository.backend import WrongPassphrase
-
     place = FoundBackup(place.path, place.volume, place.disk, place.disk_name)
     try:
         found = await describe(Host(), location)
@@ -72,10 +76,6 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
 
 async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, Recovered]:
     """Return the location for a recovery code, and which state it shows."""
-    from garage_lite.services.backup.passphrase import normal_passphrase
-    from garage_lite.services.friends.codes import decode_recovery
-    from garage_lite.services.friends.recovery import recover
-
     code = decode_recovery(text)
     code = replace(code, before_us=access.before_us or code.before_us)
     passphrase = access.passphrase and normal_passphrase(access.passphrase)
@@ -105,8 +105,6 @@ def _folder(files: Files, path: str) -> FoundBackup:
 
 def search(files: Files, root: str) -> list[FoundBackup]:
     """Return the backups' folders in `root` and up to DEPTH_MAX levels below it. This blocks."""
-    from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
-
     found: list[FoundBackup] = []
     waiting = deque([(root, 0)])
     for _ in range(DIRECTORIES_MAX):
@@ -172,8 +170,6 @@ class BackupSearch:
     @contextlib.asynccontextmanager
     async def located(self, backup: FoundBackup, access: BackupAccess) -> AsyncIterator[Location]:
         """Yield the location at which a backup can be read. Raises Refused, InvalidArgument."""
-        from garage_lite.services.backup.passphrase import normal_passphrase
-
         if access.recovery_code is not None:
             yield (await _at_friend(access.recovery_code, access))[0]
             return

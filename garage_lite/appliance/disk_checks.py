@@ -21,6 +21,8 @@ from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.sources.mounts import known_mounts
 from garage_lite.web.console.state.disk_job import DiskPlan, DoubtfulTarget
+lazy from garage_lite.appliance.backup_search import search
+lazy from garage_lite.appliance.disk_room import check_room
 
 StorageByPath = Mapping[str, set[str]]
 """The physical disks below each directory, as `storage_of` names them."""
@@ -54,8 +56,6 @@ def _check_new_places(
 
     The test write comes last, so that nothing is written to a folder that is refused.
     """
-    from garage_lite.appliance.disk_room import check_room  # imported on first use
-
     metadata, listed = disk_plan.directories(text)
     data_dirs = [each.path for each in listed]
     usable = disk_plan.usable_directories(host, listed, plan.data) if plan.data else []
@@ -156,8 +156,6 @@ def _own_backup(host: Host, metadata: str, old: StorageByPath, new: StorageByPat
 
     A disk that has the files already raises no doubt. No other backup disk is asked.
     """
-    from garage_lite.appliance.backup_search import search  # imported on first use
-
     for backup, mount in known_mounts(host, metadata).items():
         for path, storage in new.items():
             new_disks = storage.difference(*old.values())
@@ -191,8 +189,6 @@ def shares_old_disk(host: Host, plan: DiskPlan, folder: str) -> bool:
 
 def _doubt(host: Host, plan: DiskPlan, folder: str, appliance: str) -> str | None:
     """Return why the folder is probably not where its owner wants the data."""
-    from garage_lite.appliance.backup_search import search  # imported on first use
-
     mount = disk_plan.managed_mount(f"{folder}/") or host.mount_point(folder)
     is_same = shares_old_disk(host, plan, folder)
     if is_same and _are_neighbors(host.resolve(plan.data or plan.metadata), folder, mount):

@@ -27,7 +27,7 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import replace
 from functools import partial
 from itertools import filterfalse
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from garage_lite.appliance import disk_plan
 from garage_lite.appliance.data_locations import METADATA
@@ -58,9 +58,8 @@ from garage_lite.web.console.state.disk_job import (
     DiskStep,
     Rollback,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import DiskJob as Report
+lazy from garage_lite.appliance.metadata_copy import MetadataCopy
+lazy from garage_lite.web.admin.api.disks import DiskJob as Report
 
 log = logging.getLogger(__name__)
 
@@ -415,8 +414,6 @@ class DiskJobRunner:
             raise _Canceled
 
     async def _prepare(self, job: DiskJob) -> None:
-        from garage_lite.appliance.metadata_copy import MetadataCopy  # imported on first use
-
         if not await self._node.stop_for_job():
             await asyncio.Event().wait()  # The next process continues.
         while self.is_repairing():

@@ -107,6 +107,7 @@ from garage_lite.web.console.state.machine import (
     SetupPlan,
 )
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardProgress, WizardState
+lazy from garage_lite.appliance.old_disk import OldDisk
 
 log = logging.getLogger(__name__)
 
@@ -507,8 +508,6 @@ class Appliance:
 
     async def _continue_node(self, plan: SetupPlan, new: str) -> tuple[str, ContinuedNode]:
         """Start the node that is on the chosen disk. Also return the text of its garage.toml."""
-        from garage_lite.appliance.old_disk import OldDisk  # imported on first use
-
         listeners = self._console_listeners
         old = OldDisk(self._files, plan.path, listeners.console.account, self._privileged)
         had_public_port = listeners.has_public_port

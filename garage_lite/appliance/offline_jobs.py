@@ -29,6 +29,7 @@ from garage_lite.node import METALOG
 from garage_lite.server.volumes import require_access
 from garage_lite.services.backup.host import Host
 from garage_lite.web.console.state.machine import OfflineJob
+lazy from garage_lite.server import doctor
 
 log = logging.getLogger(__name__)
 
@@ -135,8 +136,6 @@ class JobRunner:
         return config
 
     def _repair(self, job: OfflineJob, check_canceled: Callable[[], None]) -> None:
-        from garage_lite.server import doctor  # imported on first use, to save memory
-
         config, host = self._config(), self._host
         node = doctor.OfflineNode(
             host.files,

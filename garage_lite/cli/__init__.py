@@ -19,6 +19,14 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+lazy from garage_lite import FEATURES, __version__
+lazy from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
+lazy from garage_lite.cli.shell.minio_line import translate
+lazy from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionRequested, parse
+lazy from garage_lite.cli.shell.run import expand_paths, run
+lazy from garage_lite.cli.shell.terminal import print_error
+lazy from garage_lite.updates.launcher import launch_new_version
+
 INTERRUPTED: Final = 130
 """The exit code that shells use for a command interrupted by Ctrl-C."""
 SERVER_COMMANDS: Final = (("server",), ("quick-start",), ("appliance",))
@@ -65,17 +73,11 @@ def runs_on(platform: str, command: tuple[str, ...]) -> bool:
 
 
 def _main(arguments: Sequence[str]) -> int:
-    from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-    from garage_lite.cli.shell.parse import HelpRequested, UsageError, VersionRequested, parse
-    from garage_lite.cli.shell.terminal import print_error
-
     parser = partial(parse, commands=COMMANDS, global_options=GLOBAL_OPTIONS)
     try:
         try:
             command, values = parser(arguments)
         except UsageError:
-            from garage_lite.cli.shell.minio_line import translate
-
             translated, ignored = translate(arguments)
             command, values = parser(translated)
             values["ignored_options"] = ignored
@@ -83,8 +85,6 @@ def _main(arguments: Sequence[str]) -> int:
         print(wanted.text, file=sys.stdout if wanted.explicit else sys.stderr)
         return 0 if wanted.explicit else 1
     except VersionRequested:
-        from garage_lite import FEATURES, __version__
-
         print(f"garage-lite {__version__} [features: {', '.join(FEATURES)}]")
         return 0
     except UsageError as error:
@@ -97,12 +97,8 @@ def _main(arguments: Sequence[str]) -> int:
         )
         return 1
     if command.path in SERVER_COMMANDS:
-        from garage_lite.updates.launcher import launch_new_version
-
         status = launch_new_version(arguments, os.environ)
         if status is not None:
             return status
-    from garage_lite.cli.shell.run import expand_paths, run
-
     expand_paths(values, (*GLOBAL_OPTIONS, *command.options, *command.positionals))
     return run(command.run, values, os.environ, parser)

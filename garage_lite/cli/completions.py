@@ -22,6 +22,7 @@ from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.run import with_node
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.web.admin.api import ops
+lazy from garage_lite.services.operations import OPERATIONS
 
 NODE_SECONDS: Final = 3.0
 """Maximum time to wait for candidates from a node."""
@@ -156,8 +157,6 @@ def _fetch_names(line: _Line, context: Context) -> Sequence[str]:
     """Fetch the names of the expected kind from the node. Return none if it does not respond
     quickly."""
     if line.kind == "endpoint":
-        from garage_lite.services.operations import OPERATIONS
-
         return sorted(OPERATIONS)
     fetch = _SOURCES.get(line.kind or "")
     if fetch is None:

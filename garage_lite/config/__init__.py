@@ -27,7 +27,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.config.joined import read_joined
 from garage_lite.config.key_path import CLUSTER_KEYS_NAME, cluster_key_file
@@ -60,9 +60,7 @@ from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.address import Address, Peer, TcpAddress
 from garage_lite.outgoing.settings import Proxy
 from garage_lite.units import decimal_point_warning
-
-if TYPE_CHECKING:
-    from garage_lite.core.model.cors import CorsDocument
+lazy from garage_lite.core.model.cors import CorsDocument
 
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
 APPLIANCE_CONFIG_FILE: Final = "/var/lib/garage-lite/garage.toml"

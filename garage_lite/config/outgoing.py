@@ -13,6 +13,7 @@ from garage_lite.core.errors import ConfigError
 from garage_lite.core.limits import MIB
 from garage_lite.core.text.normalize import TextError, unquote
 from garage_lite.outgoing.settings import OutgoingSettings, parse_exception, use_settings
+lazy from garage_lite.outgoing.trust import certificates_in
 
 CA_FILE_BYTES_MAX: Final = MIB
 _VARIABLES: Final = {
@@ -80,8 +81,6 @@ def _usual_exceptions(environ: Mapping[str, str]) -> tuple[str, ...]:
 
 def _read_certificates(path: str) -> str:
     """Raises OSError or ValueError."""
-    from garage_lite.outgoing.trust import certificates_in
-
     status = os.stat(path)
     if not stat.S_ISREG(status.st_mode) or status.st_size > CA_FILE_BYTES_MAX:
         raise ValueError("it is not a file of at most 1 MiB")

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Any, Final
 from urllib.parse import urlsplit
+lazy import difflib
 
 from garage_lite.config.blanks import is_left_blank, names_no_peer
 from garage_lite.config.paths import typed_path
@@ -153,8 +154,6 @@ def _hint(
 ) -> str:
     """Return a suggestion for an unknown key, or "" if it resembles no key that is missing."""
     known = [*keys, *(() if section else SECTIONS)]
-    import difflib  # imported late: only a mistyped key needs it
-
     close = difflib.get_close_matches(name, known, n=1, cutoff=TYPO_SIMILARITY)
     homes = [home for home, others in SECTIONS.items() if name in others]
     if section and name in ROOT_KEYS and name not in whole:

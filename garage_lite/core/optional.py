@@ -22,6 +22,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from types import ModuleType
 from typing import Any, Final
+lazy import logging
 
 from garage_lite.core.ports import Buffer
 
@@ -87,8 +88,6 @@ def _is_unavailable(error: Exception) -> bool:
 
 @cache
 def _warn_once(message: str) -> None:
-    import logging
-
     if is_linux():
         logging.getLogger(__name__).warning(message)
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
+lazy from email.utils import parsedate_to_datetime
 
 import aiohttp
 from aiohttp.http import HttpProcessingError
@@ -115,8 +116,6 @@ def retry_after_seconds(headers: Mapping[str, str]) -> int:
         return 0
     if text.isascii() and text.isdigit():
         return min(int(text.lstrip("0")[:9] or 0), RETRY_AFTER_SECONDS_MAX)
-    from email.utils import parsedate_to_datetime
-
     try:
         pause = parsedate_to_datetime(text) - parsedate_to_datetime(headers.get("Date", ""))
     except ValueError, TypeError, OverflowError:

@@ -15,7 +15,9 @@ import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
+
+lazy from aiohttp import ClientSession
 
 from garage_lite.config import Config, ConsulConfig, KubernetesConfig
 from garage_lite.config.kubernetes import KubernetesApi, kubernetes_api
@@ -46,9 +48,6 @@ from garage_lite.outgoing.client import (
 )
 from garage_lite.outgoing.failures import FAILURES, describe_failure, without_secrets
 from garage_lite.outgoing.trust import own_context
-
-if TYPE_CHECKING:
-    from aiohttp import ClientSession
 
 log = logging.getLogger(__name__)
 

@@ -18,6 +18,7 @@ from garage_lite.node import Node
 from garage_lite.web.admin.handlers.addresses import PROXY_SETTING
 from garage_lite.web.console.listener import HTTPS_DIRECTORY, ConsoleListeners
 from garage_lite.web.site.host import ascii_name
+lazy from garage_lite.services.certificates.service import saved_domain
 
 log = logging.getLogger(__name__)
 
@@ -32,8 +33,6 @@ async def host_names(node: Node, consoles: ConsoleListeners) -> AsyncIterator[No
     hosts, console, config = node.buckets.hosts, consoles.console, node.config
     hosts.own = hosts.own._replace(machine=normal_host(socket.gethostname()))
     if consoles.has_public_port:
-        from garage_lite.services.certificates.service import saved_domain
-
         directory = f"{console.account.directory}/{HTTPS_DIRECTORY}"
         hosts.own = hosts.own._replace(domain=await asyncio.to_thread(saved_domain, directory))
 

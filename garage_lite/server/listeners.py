@@ -14,7 +14,7 @@ import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.config import Config
 from garage_lite.config.secret_files import is_own_secret
@@ -82,13 +82,16 @@ from garage_lite.web.http.tls import Certificate, watch_certificates
 from garage_lite.web.s3.protocol.context import S3Context, S3Settings
 from garage_lite.web.s3.protocol.link_state import LinkState
 from garage_lite.web.s3.service import S3Service
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.api.remote import SourceServer
-    from garage_lite.services.certificates.service import HttpsService
-    from garage_lite.services.transfer.mirror.service import Mirrors
-    from garage_lite.web.converter import Converter
-    from garage_lite.web.site.service import SiteContext, SiteService
+lazy from garage_lite.server.https import PublicServices, start_https
+lazy from garage_lite.server.undervoltage import VoltageWatcher
+lazy from garage_lite.services.backup.api.remote import SourceServer
+lazy from garage_lite.services.certificates.service import HttpsService
+lazy from garage_lite.services.provisioning.startup import provisioned
+lazy from garage_lite.services.transfer.mirror.service import Mirrors
+lazy from garage_lite.web.converter import Converter
+lazy from garage_lite.web.k2v.context import K2vContext
+lazy from garage_lite.web.k2v.service import K2vService
+lazy from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteContext, SiteService
 
 log = logging.getLogger(__name__)
 
@@ -218,8 +221,6 @@ def _watching_voltage(
 ) -> contextlib.AbstractAsyncContextManager[object]:
     if not node.platform.files.exists("/sys/bus/platform/drivers/raspberrypi-firmware"):
         return contextlib.nullcontext()
-    from garage_lite.server.undervoltage import VoltageWatcher
-
     top = node.config.metadata_dir
     state = JobFiles(node.monitored_files, f"{top}/undervoltage", marker=f"{top}/metalog")
     watcher = VoltageWatcher(node.platform.files, node.platform.clock, state)
@@ -284,8 +285,6 @@ async def _open_client_listeners(
         await serve(S3Service(s3), "s3_api", "api_s3", address)
         log.info("S3 API listens on %s", address)
     if config.s3_web is not None:
-        from garage_lite.web.site.service import UNIX_SOCKET_MODE, SiteService
-
         address = config.s3_web.bind_addr
         await serve(SiteService(_site_context(node)), "s3_web", "web", address, UNIX_SOCKET_MODE)
         log.info("Websites are served on %s", address)
@@ -302,8 +301,6 @@ async def _start_https(
     opened: asyncio.Future[_Instruments],
 ) -> HttpsService:
     """Start the HTTPS service once the configured listeners are open, which take precedence."""
-    from garage_lite.server.https import PublicServices, start_https
-
     measured, spans = await asyncio.shield(opened)
 
     def instrument(service: S3Service | SiteService, name: str) -> Service:
@@ -329,8 +326,6 @@ async def drain_concurrently(
 def _provisioned(admin: AdminContext) -> contextlib.AbstractAsyncContextManager[None]:
     if not (path := environment().get("GARAGE_LITE_PROVISION_FILE")):
         return contextlib.nullcontext()
-    from garage_lite.services.provisioning.startup import provisioned
-
     return provisioned(admin, path)
 
 
@@ -356,8 +351,6 @@ async def _backup_source(
 
     async def load() -> SourceServer:
         await asyncio.to_thread(importlib.import_module, "garage_lite.services.backup.api.remote")
-        from garage_lite.services.backup.api.remote import SourceServer
-
         return SourceServer(backups, node.platform.entropy)
 
     async def handle(request: Any) -> Any:
@@ -428,8 +421,6 @@ def _console_addresses(config: Config) -> list[tuple[str, str]]:
 
 
 def _site_context(node: Node) -> SiteContext:
-    from garage_lite.web.site.service import SiteContext
-
     return SiteContext(
         catalog=node.catalog,
         objects=node.objects,
@@ -450,8 +441,6 @@ def _lazy_converter(node: Node) -> Callable[[], Converter | None]:
 
     @cache
     def loaded() -> Converter:
-        from garage_lite.web.converter import Converter
-
         return Converter(paths[0], clock)
 
     return lambda: loaded() if all(map(exists, paths)) and not loaded().is_paused() else None
@@ -497,9 +486,6 @@ def _s3_context(node: Node, admin: AdminContext, opened: asyncio.Future[_Instrum
 
 
 def _k2v_service(node: Node, s3: S3Context) -> Service:
-    from garage_lite.web.k2v.context import K2vContext
-    from garage_lite.web.k2v.service import K2vService
-
     context = K2vContext(
         catalog=node.catalog,
         k2v=node.k2v,

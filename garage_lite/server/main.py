@@ -89,6 +89,7 @@ from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
 from garage_lite.web.http.ciphers import prefer_fastest_cipher
+lazy from garage_lite.server.discovery import Discovery, configured_registries
 
 log = logging.getLogger(__name__)
 
@@ -354,8 +355,6 @@ def _discovery(config: Config) -> Callable[[Mesh], AbstractAsyncContextManager[N
     """Return a function that runs peer discovery, if any is configured. Raises ConfigError."""
     if config.consul_discovery is None and config.kubernetes_discovery is None:
         return lambda _: nullcontext()
-    from garage_lite.server.discovery import Discovery, configured_registries
-
     registries = configured_registries(config)
     return lambda mesh: Discovery(mesh, registries, socket.gethostname()).running()
 

@@ -8,16 +8,14 @@ from __future__ import annotations
 import errno
 import hashlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS, copy_file, read_whole, replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 from garage_lite.updates.plan import RECORD_BYTES, UpdateRecord, decode, encode
-
-if TYPE_CHECKING:
-    from garage_lite.updates.manifest import Artifact  # a launcher verifies no signatures
+lazy from garage_lite.updates.manifest import Artifact
 
 SPARE_BYTES: Final = 16 * MIB
 """Space that must remain free after the new program is written."""

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Mapping
 from enum import Enum
 from typing import Final, NamedTuple
+lazy import subprocess
 
 from garage_lite.core.disk.fs.attributes import give_to, set_mode
 from garage_lite.core.disk.fs.files import LocalFiles
@@ -140,8 +141,6 @@ def clean_environment(environ: Mapping[str, str]) -> dict[str, str]:
 def require_runnable(path: str, version: str) -> None:
     """Check that this machine can run a new program by calling it with `--version`. Raises
     UpdateRefused."""
-    import subprocess  # imported late: a launcher does not need it
-
     settings = clean_environment(os.environ)
     settings.pop(LAUNCHER, None)
     try:

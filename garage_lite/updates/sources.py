@@ -18,6 +18,7 @@ from garage_lite.updates.manifest import (
     UpdateHeader,
     is_header_complete,
 )
+lazy from garage_lite.updates.url_stream import opened_url
 
 READ_BYTES: Final = 256 * KIB
 _SECURE: Final = "https://"
@@ -84,8 +85,6 @@ def _copy(stream: Stream, download: UpdateDownload) -> None:
 def _opened(name: str) -> contextlib.AbstractContextManager[Stream]:
     """Open a file or URL. Raises UpdateRefused if it cannot be read."""
     if name.startswith(_SECURE):
-        from garage_lite.updates.url_stream import opened_url
-
         return opened_url(name)
     try:
         return open(name, "rb")

@@ -7,6 +7,7 @@ import textwrap
 from typing import Final
 
 import environment
+lazy from garage_lite.web.admin.markdown import to_html
 
 NAME: Final = "CHANGELOG.md"
 FILE: Final = environment.ROOT / NAME
@@ -48,8 +49,6 @@ def as_html(version: str) -> str:
 
     The steps for an update are folded, because a new owner looks for the downloads below them.
     """
-    from garage_lite.web.admin.markdown import to_html  # Only signing has the product's packages.
-
     gains, heading, steps = section(version).partition("\n### ")
     html = to_html(gains, lambda _: None)
     if heading:

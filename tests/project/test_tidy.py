@@ -382,17 +382,14 @@ SYSTEM_MODULES = {"errno", "fcntl", "mmap", "os", "resource", "select", "signal"
 def optional_names(tree: ast.Module) -> set[str]:
     """Return the optional names and modules that code uses, and its own checks for any.
 
-    A module that is imported only for its types does not count.
+    A lazy import does not count, because annotations need it and never load it.
     """
     found: set[str] = set()
-    for_types: set[ast.AST] = set()
     for node in nodes(tree):
         match node:
-            case ast.If(test=ast.Name("TYPE_CHECKING")):
-                for_types.update(node.body)
-            case ast.Import() if node not in for_types:
+            case ast.Import(is_lazy=0):
                 found.update(alias.name for alias in node.names)
-            case ast.ImportFrom() if node not in for_types:
+            case ast.ImportFrom(is_lazy=0):
                 found.update(f"{node.module}.{alias.name}" for alias in node.names)
             case ast.Attribute(ast.Name(module)) if module in {"hashlib", *SYSTEM_MODULES}:
                 found.add(f"{module}.{node.attr}")
@@ -410,7 +407,7 @@ def optional_names(tree: ast.Module) -> set[str]:
         ("from socket import TCP_NODELAY, TCP_CORK", {"socket.TCP_CORK"}),
         ("import ctypes.util, errno", {"ctypes.util"}),
         ("hasattr(socket, name)", {"?socket"}),
-        ("if TYPE_CHECKING: import sqlite3", set()),
+        ("lazy import sqlite3", set()),
         ("os.open(path, os.O_DIRECTORY)", set()),
     ],
 )

@@ -13,6 +13,12 @@ from garage_lite.core.disk.fs.attributes import give_to
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import ConfigError
 from garage_lite.system import SystemEntropy
+lazy from garage_lite.appliance.console_addresses import default_addresses
+lazy from garage_lite.appliance.main import CONFIG_NAME, ApplianceOptions, run_appliance
+lazy from garage_lite.cli.local.server import prepare_process
+lazy from garage_lite.console_files import ACCOUNT_NAME, CODE_NAME
+lazy from garage_lite.web.console.auth.account import RESET_NAME
+lazy from garage_lite.web.console.auth.setup_code import new_code
 
 log = logging.getLogger(__name__)
 
@@ -21,12 +27,7 @@ DIRECTORY: Final = "/var/lib/garage-lite"
 
 def appliance(context: Context) -> int:
     """Run the appliance until it is stopped."""
-    from garage_lite.cli.local.server import prepare_process
-
     prepare_process(context)
-    from garage_lite.appliance.console_addresses import default_addresses
-    from garage_lite.appliance.main import CONFIG_NAME, ApplianceOptions, run_appliance
-
     values = context.values
     given = {name: values[name] for name in ("s3", "rpc", "web", "caretaker") if values[name]}
     directory = os.path.abspath(values["directory"] or DIRECTORY)
@@ -59,8 +60,6 @@ def _ignored_options(flags: GlobalFlags, config_path: str) -> list[str]:
 
 def setup_code(context: Context) -> None:
     """Print the setup code. Raises CommandFailed if there is none."""
-    from garage_lite.console_files import ACCOUNT_NAME, CODE_NAME
-
     directory = _directory(context)
     try:
         code = read_whole(LocalFiles(), f"{directory}/{CODE_NAME}", 64)
@@ -84,10 +83,6 @@ def reset_admin(context: Context) -> None:
 
     Raises CommandFailed if the console has no password yet.
     """
-    from garage_lite.console_files import ACCOUNT_NAME
-    from garage_lite.web.console.auth.account import RESET_NAME
-    from garage_lite.web.console.auth.setup_code import new_code
-
     directory = _directory(context)
     if not os.path.exists(f"{directory}/{ACCOUNT_NAME}"):
         raise CommandFailed("The console has no password yet. Run: garage-lite setup-code")
@@ -105,8 +100,6 @@ def reset_admin(context: Context) -> None:
 def _directory(context: Context) -> str:
     """Return the directory of the console's files: the appliance's directory or the node's metadata
     directory."""
-    from garage_lite.console_files import CODE_NAME
-
     if context.values["directory"]:
         return os.path.abspath(str(context.values["directory"]))
     file = context.flags.config_file

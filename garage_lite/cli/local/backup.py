@@ -11,7 +11,7 @@ import shlex
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.cli.local.backup_location import (
     absolute_path,
@@ -62,9 +62,7 @@ from garage_lite.services.backup.schedule.scheduled import changed_retention, ol
 from garage_lite.services.backup.sources.source import BackupSource, stopped_node
 from garage_lite.units import format_size
 from garage_lite.web.admin.protocol.fields import format_date
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import BackupOldVersions
+lazy from garage_lite.web.admin.api.backup import BackupOldVersions
 
 log = logging.getLogger(__name__)
 

@@ -33,6 +33,8 @@ from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_count
 from garage_lite.web.admin.protocol.fields import format_date
+lazy from garage_lite.services.backup.opening.connect import NoBackup, describe
+lazy from garage_lite.services.friends.recovery import recover
 
 _PLACEHOLDER_WARNING: Final = (
     "Warning: this passphrase is a placeholder, which anyone could guess."
@@ -224,8 +226,6 @@ def announce_wait(address: TcpAddress) -> None:
 
 
 async def _recovered(context: Context, host: Host, code: RecoveryCode) -> Location:
-    from garage_lite.services.friends.recovery import recover
-
     passphrase = given_passphrase(context) or ask_passphrase(code.address)
     at_ms = time_ms(context.values.get("to"))
     found = await recover(code, passphrase, host.entropy, at_ms=at_ms, on_wait=announce_wait)
@@ -246,8 +246,6 @@ async def _recovered(context: Context, host: Host, code: RecoveryCode) -> Locati
 
 async def _is_encrypted(host: Host, location: Location) -> bool | None:
     """Return None if there is no backup."""
-    from garage_lite.services.backup.opening.connect import NoBackup, describe
-
     try:
         return (await describe(host, replace(location, passphrase=None))).is_encrypted
     except NoBackup:

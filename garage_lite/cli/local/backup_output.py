@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.local.backup_space import names_of
 from garage_lite.cli.shell.progress import ProgressLine, ProgressLog
@@ -15,9 +15,7 @@ from garage_lite.core.health.backups import Progress
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.time_left import Meter, amount_text
 from garage_lite.units import format_size
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import BackupGenerations, BackupRetention
+lazy from garage_lite.web.admin.api.backup import BackupGenerations, BackupRetention
 
 _REDRAW_SECONDS: Final = 0.1
 _PHASES: Final = {

@@ -7,7 +7,7 @@ import asyncio
 import shlex
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.local.backup_location import (
     address_of,
@@ -27,9 +27,7 @@ from garage_lite.services.backup.passphrase import new_passphrase
 from garage_lite.services.backup.schedule.passphrase_change import change_without_node, visitor
 from garage_lite.services.friends.codes import looks_like_code
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import ChangeBackupPassphraseRequest
+lazy from garage_lite.web.admin.api.backup import ChangeBackupPassphraseRequest
 
 NEW_VARIABLE: Final = "GARAGE_BACKUP_NEW_PASSPHRASE"
 _STILL_OPEN: Final = {

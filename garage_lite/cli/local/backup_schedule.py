@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.cli.local.backup_location import (
     address_of,
@@ -42,16 +42,14 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.passphrase import new_passphrase
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import Operation, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import (
-        BackupDestination,
-        BackupProgress,
-        BackupRetention,
-        BackupSelection,
-        BackupStatus,
-        SetBackupScheduleRequest,
-    )
+lazy from garage_lite.web.admin.api.backup import (
+    BackupDestination,
+    BackupProgress,
+    BackupRetention,
+    BackupSelection,
+    BackupStatus,
+    SetBackupScheduleRequest,
+)
 
 _WAITING: Final = {
     "run": "a backup",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, format_time
@@ -12,16 +11,14 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import (
-        BackupDestination,
-        BackupEstimate,
-        BackupNamedBucket,
-        BackupOldVersions,
-        BackupShortage,
-        SetBackupScheduleRequest,
-    )
+lazy from garage_lite.web.admin.api.backup import (
+    BackupDestination,
+    BackupEstimate,
+    BackupNamedBucket,
+    BackupOldVersions,
+    BackupShortage,
+    SetBackupScheduleRequest,
+)
 
 
 def given_buckets(context: Context) -> SetBackupScheduleRequest:

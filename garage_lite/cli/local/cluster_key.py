@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import sys
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.local.backup_location import location_of
 from garage_lite.cli.local.recovery import read_phrase
@@ -18,10 +17,10 @@ from garage_lite.core.text.normalize import decode_or_guess, printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, unseal
 from garage_lite.services.backup.host import Host
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster_keys import ClusterKeyInfo
-    from garage_lite.web.admin.api.cluster_keys import ClusterKeys as KeyListing
+lazy from garage_lite.services.backup.opening.connect import open_repository
+lazy from garage_lite.services.backup.restore.saved_keys import keys_in
+lazy from garage_lite.web.admin.api.cluster_keys import ClusterKeyInfo
+lazy from garage_lite.web.admin.api.cluster_keys import ClusterKeys as KeyListing
 
 
 async def list_keys(context: Context, api: Api) -> int:
@@ -63,9 +62,6 @@ async def give_up(context: Context, api: Api) -> None:
 
 async def _keys_in_backup(context: Context, path: str) -> ClusterKeys:
     """Return the keys of all generations. A damaged one is skipped if another has keys."""
-    from garage_lite.services.backup.opening.connect import open_repository
-    from garage_lite.services.backup.restore.saved_keys import keys_in
-
     host = Host()
     async with open_repository(host, await location_of(context, host, path)) as repository:
         keys, damage = await keys_in(repository, path)

@@ -13,7 +13,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite import __version__
 from garage_lite.cli.local.stopped_node import while_stopped
@@ -41,9 +41,7 @@ from garage_lite.server.volumes import file_system_warnings, key_directories, re
 from garage_lite.services.backup.host import Host
 from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.web.admin.handlers.durability import file_system_json, file_system_text
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import FileSystemWarning
+lazy from garage_lite.web.admin.api.health import FileSystemWarning
 
 EXIT_OK: Final = 0
 EXIT_DAMAGED: Final = 1

@@ -46,6 +46,15 @@ from garage_lite.services.export.online import OnlineSource, read_block
 from garage_lite.services.export.source import NOT_SENT, ExportFailed, ExportSource
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
+lazy from garage_lite.cli.local.backup_location import location_of, time_ms, waiting
+lazy from garage_lite.core.store.restore_checks import RestorePoint
+lazy from garage_lite.services.backup.errors import VERIFY_ADVICE
+lazy from garage_lite.services.backup.files.export_source import backup_source
+lazy from garage_lite.services.backup.files.past import generations_around, past_source
+lazy from garage_lite.services.backup.generations import choose, format_utc
+lazy from garage_lite.services.backup.host import Host
+lazy from garage_lite.services.backup.opening.connect import open_repository
+lazy from garage_lite.web.admin.protocol.fields import format_date
 
 _RENAMED_SHOWN_MAX: Final = 100
 _FAILED_SHOWN_MAX: Final = 100
@@ -342,15 +351,6 @@ async def _blocks_of_node(context: Context, stack: contextlib.AsyncExitStack) ->
 async def _open_backup(
     context: Context, stack: contextlib.AsyncExitStack, output: _Output
 ) -> ExportSource:
-    from garage_lite.cli.local.backup_location import location_of, time_ms, waiting
-    from garage_lite.core.store.restore_checks import RestorePoint
-    from garage_lite.services.backup.files.export_source import backup_source
-    from garage_lite.services.backup.files.past import generations_around, past_source
-    from garage_lite.services.backup.generations import choose, format_utc
-    from garage_lite.services.backup.host import Host
-    from garage_lite.services.backup.opening.connect import open_repository
-    from garage_lite.web.admin.protocol.fields import format_date
-
     host, values, name = Host(), context.values, context.values["bucket"]
     others = (values["rpc_host"], values["metadata_dir"], values["data_dir"] or None)
     if values["offline"] or any(each is not None for each in others):
@@ -485,7 +485,5 @@ def _print_totals(totals: Totals, path: str, output: _Output) -> None:
         if count:
             output.line(f"{text}: {count}")
     if output.is_backup and (totals.uncertain or totals.failed > output.not_sent):
-        from garage_lite.services.backup.errors import VERIFY_ADVICE
-
         output.line(VERIFY_ADVICE)
     output.line(f"Manifest: {os.path.join(path, STATE_DIRECTORY, MANIFEST)}")

@@ -6,7 +6,7 @@ import asyncio
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from garage_lite.cli.local.backup_location import absolute_path, announce_wait
 from garage_lite.cli.local.backup_schedule import set_destination
@@ -30,17 +30,15 @@ from garage_lite.system import SystemClock, SystemEntropy
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.fields import format_date
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import SetBackupScheduleRequest
-    from garage_lite.web.admin.api.friends import (
-        AddFriendRequest,
-        Friend,
-        FriendCopy,
-        FriendThere,
-        InviteFriendRequest,
-        RemoveFriendRequest,
-    )
+lazy from garage_lite.web.admin.api.backup import SetBackupScheduleRequest
+lazy from garage_lite.web.admin.api.friends import (
+    AddFriendRequest,
+    Friend,
+    FriendCopy,
+    FriendThere,
+    InviteFriendRequest,
+    RemoveFriendRequest,
+)
 
 
 def _space(text: str | None) -> int:

@@ -8,7 +8,7 @@ import shlex
 import shutil
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.local.server import prepare_process
 from garage_lite.cli.shell.context import CommandFailed, Context
@@ -26,9 +26,9 @@ from garage_lite.core.errors import ConfigError
 from garage_lite.core.net.rpc.sockets import listening_socket
 from garage_lite.system import SystemEntropy
 from garage_lite.updates.program import InstallKind, installed_as, program_path
-
-if TYPE_CHECKING:
-    from garage_lite.node import Node
+lazy from garage_lite.console_files import CODE_NAME
+lazy from garage_lite.node import Node
+lazy from garage_lite.server.main import run_server
 
 BUCKET: Final = "first-bucket"
 _REMEDY: Final = "Remove that file and run this command again to get a new key. The data is kept."
@@ -53,8 +53,6 @@ def quick_start(context: Context) -> int:
     config = embedded(context.environ, context.flags, SystemEntropy())
     path = os.path.join(directory, "credentials")
     key = _load_or_create_key(path, config)
-    from garage_lite.server.main import run_server
-
     return run_server(
         config,
         single_node=True,
@@ -114,8 +112,6 @@ def _own_command(context: Context) -> str:
 
 def _welcome(context: Context, config: Config, key: tuple[str, str], path: str) -> str:
     """Return the instructions. They show the secret key only on a terminal, never in a log."""
-    from garage_lite.console_files import CODE_NAME
-
     endpoint, region = f"http://{config.s3_api.api_bind_addr}", config.s3_api.s3_region
     # S3 requires the header, and Debian 12's curl does not add it.
     curl = (

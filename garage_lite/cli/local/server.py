@@ -15,6 +15,10 @@ from garage_lite.core.text.normalize import trim
 from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.system import SystemEntropy, is_journal
+lazy from garage_lite import logs
+lazy from garage_lite.cli.local.volume import open_volume
+lazy from garage_lite.cli.shell.container import start_advice
+lazy from garage_lite.server.main import run_server
 
 
 def server(context: Context) -> int:
@@ -23,8 +27,6 @@ def server(context: Context) -> int:
     prepare_process(context)
     if not context.in_container:
         return _serve(context)
-    from garage_lite.cli.shell.container import start_advice
-
     try:
         status = _serve(context)
     except GarageLiteError as error:
@@ -41,8 +43,6 @@ def _serve(context: Context) -> int:
     default_key, default_bucket = _defaults(context)
     set_up = None
     if context.values["volume"] or context.flags.volume:
-        from garage_lite.cli.local.volume import open_volume
-
         config, set_up = open_volume(context)
         single_node = single_node and config.replication_factor is not None
     elif any(
@@ -60,8 +60,6 @@ def _serve(context: Context) -> int:
     if default_key is not None and is_placeholder(default_key[1]):
         config = with_placeholder_setting(config, "GARAGE_DEFAULT_SECRET_KEY")
         default_key = None
-    from garage_lite.server.main import run_server
-
     return run_server(
         config,
         single_node=single_node,
@@ -73,8 +71,6 @@ def _serve(context: Context) -> int:
 
 def prepare_process(context: Context) -> None:
     """Do what must precede the import of the node's modules. Raises StartupError."""
-    from garage_lite import logs
-
     check_runtime(__debug__)
     logs.set_up(context.environ, is_journal=is_journal(context.environ))
 

@@ -31,6 +31,7 @@ from garage_lite.core.wire.address import TcpAddress, parse_tcp_address, without
 from garage_lite.server.default_bucket import SetUp
 from garage_lite.server.first_start import NEW_CLUSTER_MARK, FirstStart
 from garage_lite.system import SystemEntropy
+lazy from garage_lite.server.volumes import require_metadata
 
 log = logging.getLogger(__name__)
 
@@ -134,8 +135,6 @@ def _configuration(context: Context, directory: str, folders: list[str]) -> Conf
             f" {directory}. Mount the volume where it was, or change metadata_dir and data_dir."
         )
     if config.rpc_secret is None and config.replication_factor in (None, 1):
-        from garage_lite.server.volumes import require_metadata
-
         require_metadata(LocalFiles(), config)
         with locked(config.metadata_dir):
             write_secret(os.path.join(config.metadata_dir, NEW_CLUSTER_MARK), "")

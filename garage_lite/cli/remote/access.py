@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import sys
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.remote.bucket import (
     allows_any_origin,
@@ -20,10 +19,8 @@ from garage_lite.core.limits import BUCKET_POLICY_BYTES_MAX
 from garage_lite.core.model.access.parser import policy_text
 from garage_lite.core.model.access.settings import Ownership
 from garage_lite.web.admin.api import Operation, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
-    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse, UpdateBucketRequestBody
+lazy from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
+lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse, UpdateBucketRequestBody
 
 
 async def policy(context: Context, api: Api) -> None:

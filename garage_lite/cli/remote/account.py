@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.remote.access import printable_policy, read_policy
 from garage_lite.cli.remote.key import find_key
@@ -13,17 +13,15 @@ from garage_lite.cli.shell.tables import Row, format_bool, format_time, print_se
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.accounts import (
-        AccountGrant,
-        AccountInfo,
-        AllowBucketAccountRequest,
-        CreateAccountRequest,
-        PrivateSpace,
-        UpdateAccountRequest,
-    )
-    from garage_lite.web.admin.api.keys import IdentityPolicy
+lazy from garage_lite.web.admin.api.accounts import (
+    AccountGrant,
+    AccountInfo,
+    AllowBucketAccountRequest,
+    CreateAccountRequest,
+    PrivateSpace,
+    UpdateAccountRequest,
+)
+lazy from garage_lite.web.admin.api.keys import IdentityPolicy
 
 _LEVELS: Final = ("read", "write", "owner")
 _REVIEW: Final = (

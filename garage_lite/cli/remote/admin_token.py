@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.cli.remote.key import add_changed_expiry, add_expiry, delete_all_expired
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, first_of, format_date, format_time, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.tokens import (
-        GetAdminTokenInfoResponse,
-        UpdateAdminTokenRequestBody,
-    )
+lazy from garage_lite.web.admin.api.tokens import (
+    GetAdminTokenInfoResponse,
+    UpdateAdminTokenRequestBody,
+)
 
 
 async def list_tokens(context: Context, api: Api) -> None:

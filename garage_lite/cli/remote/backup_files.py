@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.local.backup_location import address_of, time_ms
 from garage_lite.cli.remote.bucket_restore import check_outcome, print_tallies, wait_for_job
@@ -21,14 +21,12 @@ from garage_lite.services.backup.time_left import amount_text
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.fields import format_date
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import (
-        BackupListing,
-        BackupRestore,
-        BrowseBackupRequest,
-        RestoreFromBackupRequest,
-    )
+lazy from garage_lite.web.admin.api.backup import (
+    BackupListing,
+    BackupRestore,
+    BrowseBackupRequest,
+    RestoreFromBackupRequest,
+)
 
 _PENDING: Final = (
     "The node is still reading the backup. If it must rebuild its cache, that can take minutes."

@@ -4,14 +4,10 @@ blocks.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import Row, age, print_table, short_id
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.node import BlockVersion
+lazy from garage_lite.web.admin.api.node import BlockVersion
 
 
 async def block_errors(context: Context, api: Api) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
 from garage_lite.cli.remote.key import find_key
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -32,28 +32,26 @@ from garage_lite.core.tasks import map_bounded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size, parse_count, parse_duration_ms
 from garage_lite.web.admin.api import Operation, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import BucketUploadUsage, NewBucketEncryption
-    from garage_lite.web.admin.api.buckets import (
-        ApiBucketQuotas,
-        BucketAliasRequest,
-        BucketKeyPermChangeRequest,
-        BucketRoutes,
-        CleanupIncompleteUploadsResponse,
-        CorsRule,
-        DefaultRetention,
-        GetBucketInfoResponse,
-        GetBucketInfoWebsiteResponse,
-        LifecycleFilter,
-        LifecycleRule,
-        UpdateBucketRequestBody,
-        UpdateBucketWebsiteAccess,
-        WebsiteRedirect,
-        WebsiteRedirectAll,
-        WebsiteRoutingRule,
-    )
-    from garage_lite.web.admin.api.objects import InspectObjectResponse, InspectObjectVersion
+lazy from garage_lite.web.admin.api.bucket_settings import BucketUploadUsage, NewBucketEncryption
+lazy from garage_lite.web.admin.api.buckets import (
+    ApiBucketQuotas,
+    BucketAliasRequest,
+    BucketKeyPermChangeRequest,
+    BucketRoutes,
+    CleanupIncompleteUploadsResponse,
+    CorsRule,
+    DefaultRetention,
+    GetBucketInfoResponse,
+    GetBucketInfoWebsiteResponse,
+    LifecycleFilter,
+    LifecycleRule,
+    UpdateBucketRequestBody,
+    UpdateBucketWebsiteAccess,
+    WebsiteRedirect,
+    WebsiteRedirectAll,
+    WebsiteRoutingRule,
+)
+lazy from garage_lite.web.admin.api.objects import InspectObjectResponse, InspectObjectVersion
 
 
 def show_bucket(context: Context, bucket: GetBucketInfoResponse) -> None:

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -26,16 +26,14 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.system import SystemClock
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import Call, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.objects import (
-        BucketJobStatus,
-        BucketPurge,
-        BucketRestore,
-        BucketRestoreTally,
-        PurgeBucketWritesRequest,
-        RestoreBucketRequest,
-    )
+lazy from garage_lite.web.admin.api.objects import (
+    BucketJobStatus,
+    BucketPurge,
+    BucketRestore,
+    BucketRestoreTally,
+    PurgeBucketWritesRequest,
+    RestoreBucketRequest,
+)
 
 
 async def restore(context: Context, api: Api) -> None:

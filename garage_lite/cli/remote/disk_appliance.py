@@ -11,7 +11,7 @@ import json
 import os
 import shlex
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.appliance.disk_job import JOB_NAME, REQUEST_NAME, last_report
 from garage_lite.cli.remote import disk_jobs
@@ -26,10 +26,8 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.services.backup.host import Host, is_within
 from garage_lite.web.admin.api import NodeCall, ops
 from garage_lite.web.console.state.disk_job import DiskJob, DiskStep
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import MultiResponse
-    from garage_lite.web.admin.api.disks import DiskJob as Report
+lazy from garage_lite.web.admin.api.common import MultiResponse
+lazy from garage_lite.web.admin.api.disks import DiskJob as Report
 
 _PAUSE_SECONDS: Final = 0.25
 _ANSWER_POLLS: Final = 240

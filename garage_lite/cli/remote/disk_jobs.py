@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
@@ -15,9 +15,7 @@ from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep
 from garage_lite.web.i18n import english
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import DiskJob as Report
+lazy from garage_lite.web.admin.api.disks import DiskJob as Report
 
 UNREACHABLE: Final = "{}. The job continues when the node runs. See `garage-lite disk status`."
 _LOSS_HINT: Final = (

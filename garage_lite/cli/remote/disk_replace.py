@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace as with_fields
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.appliance import disk_checks, disk_plan
 from garage_lite.appliance.config_edit import setting_line
@@ -44,9 +44,7 @@ from garage_lite.web.console.state.disk_job import (
     DiskStep,
     DoubtfulTarget,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import DiskJob as Report
+lazy from garage_lite.web.admin.api.disks import DiskJob as Report
 
 
 def replace(context: Context) -> int:

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import MultiResponse
-    from garage_lite.web.admin.api.disks import (
-        LocalListDisksResponseDisksInner,
-        LocalListDisksResponseDisksInnerSmartInner,
-    )
+lazy from garage_lite.web.admin.api.common import MultiResponse
+lazy from garage_lite.web.admin.api.disks import (
+    LocalListDisksResponseDisksInner,
+    LocalListDisksResponseDisksInnerSmartInner,
+)
 
 
 async def list_disks(context: Context, api: Api) -> int:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -12,9 +11,7 @@ from garage_lite.cli.shell.tables import Row, or_dash, print_table
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import printable, trim, unquote
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.certificates import HttpsStatus, SetHttpsSettingsRequest
+lazy from garage_lite.web.admin.api.certificates import HttpsStatus, SetHttpsSettingsRequest
 
 
 async def status(context: Context, api: Api) -> int:

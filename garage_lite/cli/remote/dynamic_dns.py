@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.follow import follow
 from garage_lite.cli.shell.inputs import parse_switch, read_text
@@ -11,9 +9,7 @@ from garage_lite.cli.shell.tables import or_dash, print_table
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import printable
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.dynamic_dns import DynamicDnsStatus, SetDynamicDnsRequest
+lazy from garage_lite.web.admin.api.dynamic_dns import DynamicDnsStatus, SetDynamicDnsRequest
 
 
 async def status(context: Context, api: Api) -> int:

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Container
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, Context
 from garage_lite.cli.shell.tables import Row, format_time, print_table
@@ -24,15 +23,13 @@ from garage_lite.web.admin.handlers.event_messages import (
     text_key,
 )
 from garage_lite.web.i18n import texts, translate
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import (
-        ClusterEvent,
-        ClusterTrouble,
-        ListClusterTroublesResponse,
-        ProblemParameters,
-        TroubleAction,
-    )
+lazy from garage_lite.web.admin.api.health import (
+    ClusterEvent,
+    ClusterTrouble,
+    ListClusterTroublesResponse,
+    ProblemParameters,
+    TroubleAction,
+)
 
 LANGUAGE = "en"
 

@@ -11,16 +11,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import ask
 from garage_lite.config.paths import typed_path
 from garage_lite.privileged.folder_reader import FolderReader, belongs_to_node
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.imports import StartFolderImportRequest
+lazy from garage_lite.web.admin.api.imports import StartFolderImportRequest
 
 FOR_SERVERS: Final = ("users", "versions", "ignore_etags", "garage_admin", "region", "ca_cert")
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import groupby
-from typing import TYPE_CHECKING, Final, TypedDict
+from typing import Final, TypedDict
 
 from garage_lite.cli.remote.import_folder import (
     FOR_SERVERS,
@@ -34,15 +34,13 @@ from garage_lite.services.provisioning.declaration import Declaration
 from garage_lite.services.provisioning.minio_archive import ARCHIVE_BYTES_MAX, read_archive
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import Call, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.imports import (
-        ImportReport,
-        ImportSummary,
-        ListImportSourceBucketsRequest,
-        StartImportRequest,
-        StartSetAsideImportRequest,
-    )
+lazy from garage_lite.web.admin.api.imports import (
+    ImportReport,
+    ImportSummary,
+    ListImportSourceBucketsRequest,
+    StartImportRequest,
+    StartSetAsideImportRequest,
+)
 
 _FOLLOW: Final = "garage-lite import-status"
 _RETRY: Final = (

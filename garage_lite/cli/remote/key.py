@@ -6,7 +6,6 @@ import shlex
 import sys
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import (
@@ -24,18 +23,16 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.system import SystemClock
 from garage_lite.units import parse_duration_ms
 from garage_lite.web.admin.api import Operation, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.keys import (
-        CreateKeyRequest,
-        DeleteExpiredResponse,
-        ExpirationChange,
-        GetKeyInfoParameters,
-        GetKeyInfoResponse,
-        ImportKeyRequest,
-        KeyLastUse,
-        UpdateKeyRequestBody,
-    )
+lazy from garage_lite.web.admin.api.keys import (
+    CreateKeyRequest,
+    DeleteExpiredResponse,
+    ExpirationChange,
+    GetKeyInfoParameters,
+    GetKeyInfoResponse,
+    ImportKeyRequest,
+    KeyLastUse,
+    UpdateKeyRequestBody,
+)
 
 
 async def list_keys(context: Context, api: Api) -> None:

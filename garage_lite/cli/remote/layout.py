@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import parsed, typed_size
@@ -13,24 +13,22 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_warnings_of
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import (
-        GetClusterStatusResponse,
-        NodeAssignedRole,
-        NodeResp,
-    )
-    from garage_lite.web.admin.api.layout import (
-        ClusterLayoutSkipDeadNodesRequest,
-        GetClusterLayoutResponse,
-        LayoutNodeRole,
-        LayoutParameters,
-        NodeRoleChangeRequest,
-        NodeRoleChangeResponse,
-        NodeUpdateTrackers,
-        UpdateLayoutParameters,
-        ZoneRedundancy,
-    )
+lazy from garage_lite.web.admin.api.cluster import (
+    GetClusterStatusResponse,
+    NodeAssignedRole,
+    NodeResp,
+)
+lazy from garage_lite.web.admin.api.layout import (
+    ClusterLayoutSkipDeadNodesRequest,
+    GetClusterLayoutResponse,
+    LayoutNodeRole,
+    LayoutParameters,
+    NodeRoleChangeRequest,
+    NodeRoleChangeResponse,
+    NodeUpdateTrackers,
+    UpdateLayoutParameters,
+    ZoneRedundancy,
+)
 
 _HINT = (
     "Use `garage-lite layout show` to view staged role changes,\n"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time
@@ -13,10 +12,8 @@ from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import NodeCall, ops
 from garage_lite.web.i18n import translate
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import MultiResponse
-    from garage_lite.web.admin.api.health import LocalListLossesResponse, NodeLoss
+lazy from garage_lite.web.admin.api.common import MultiResponse
+lazy from garage_lite.web.admin.api.health import LocalListLossesResponse, NodeLoss
 
 
 async def list_losses(context: Context, api: Api) -> int:

@@ -9,7 +9,7 @@ import json
 import re
 import sys
 from collections.abc import Callable, Container, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -20,14 +20,12 @@ from garage_lite.core.text.normalize import decode_text, printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import NodeCall, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import MultiResponse
-    from garage_lite.web.admin.api.node import (
-        LocalCompactMetadataResponse,
-        RepairType,
-        WorkerInfoResp,
-    )
+lazy from garage_lite.web.admin.api.common import MultiResponse
+lazy from garage_lite.web.admin.api.node import (
+    LocalCompactMetadataResponse,
+    RepairType,
+    WorkerInfoResp,
+)
 
 POLL_SECONDS: Final = 1.0
 _PERMANENT_WORKERS: Final = {"scrub": "Block scrub worker", "tables": "Table sync worker"}

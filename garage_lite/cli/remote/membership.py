@@ -3,16 +3,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.tables import format_time
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.membership import PreviewGoingOnAloneResponse
+lazy from garage_lite.web.admin.api.membership import PreviewGoingOnAloneResponse
 
 _STATES: Final = {
     "spare": "This node has no role.",

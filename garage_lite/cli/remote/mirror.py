@@ -6,7 +6,7 @@ import asyncio
 import getpass
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow
@@ -18,17 +18,15 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.mirrors import (
-        CreateMirrorRequest,
-        Mirror,
-        MirrorList,
-        MirrorOptions,
-        MirrorProgress,
-        MirrorRun,
-        UpdateMirrorRequest,
-    )
+lazy from garage_lite.web.admin.api.mirrors import (
+    CreateMirrorRequest,
+    Mirror,
+    MirrorList,
+    MirrorOptions,
+    MirrorProgress,
+    MirrorRun,
+    UpdateMirrorRequest,
+)
 
 _VARIABLES: Final = ("MIRROR_ACCESS_KEY_ID", "MIRROR_SECRET_ACCESS_KEY")
 _WORDS: Final = {"hourly": "1h", "daily": "1d", "weekly": "7d", "0": "0s"}

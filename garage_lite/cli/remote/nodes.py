@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.remote.layout import match_node
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -16,14 +16,12 @@ from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size, parse_duration_ms
 from garage_lite.web.admin.api import ops
 from garage_lite.web.i18n import translate
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import InviteClusterNodeRequest, StorageLimit
-    from garage_lite.web.admin.api.common import MultiResponse
-    from garage_lite.web.admin.api.node import (
-        LocalGetNodeInfoResponse,
-        LocalSetNodeStorageLimitResponse,
-    )
+lazy from garage_lite.web.admin.api.cluster import InviteClusterNodeRequest, StorageLimit
+lazy from garage_lite.web.admin.api.common import MultiResponse
+lazy from garage_lite.web.admin.api.node import (
+    LocalGetNodeInfoResponse,
+    LocalSetNodeStorageLimitResponse,
+)
 
 _SCOPE_WARNINGS: Final = {"local": "network.local_only", "ipv6": "network.ipv6_only"}
 

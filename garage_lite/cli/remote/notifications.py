@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.inputs import read_file
@@ -10,13 +10,11 @@ from garage_lite.cli.shell.tables import Row, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import print_error
 from garage_lite.core.text.normalize import decode_or_guess, printable, trim
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.notifications import (
-        AddNotificationRuleRequest,
-        NotificationRule,
-        NotificationTarget,
-    )
+lazy from garage_lite.web.admin.api.notifications import (
+    AddNotificationRuleRequest,
+    NotificationRule,
+    NotificationTarget,
+)
 
 _EVENTS: Final = {
     "created": "s3:ObjectCreated:*",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.remote.bucket import (
     default_retention,
@@ -17,16 +17,14 @@ from garage_lite.cli.shell.parse import Values
 from garage_lite.cli.shell.tables import print_table
 from garage_lite.core.model.object_lock.configuration import days_of_years
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import (
-        AllowBucketKeyPrefixRequest,
-        CreateVaultRequest,
-        RemoveBucketKeyPresetRequest,
-        SetBucketMaxRetentionRequest,
-        SetBucketObjectLockRequest,
-    )
-    from garage_lite.web.admin.api.buckets import DefaultRetention, GetBucketInfoResponse
+lazy from garage_lite.web.admin.api.bucket_settings import (
+    AllowBucketKeyPrefixRequest,
+    CreateVaultRequest,
+    RemoveBucketKeyPresetRequest,
+    SetBucketMaxRetentionRequest,
+    SetBucketObjectLockRequest,
+)
+lazy from garage_lite.web.admin.api.buckets import DefaultRetention, GetBucketInfoResponse
 
 _COMPLIANCE_WARNING: Final = (
     "Compliance mode can't be undone: until a version's retention ends, nobody can delete it or"

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from typing import TYPE_CHECKING
 
 from garage_lite.cli.remote.health import print_warnings, summary_lines, with_details
 from garage_lite.cli.remote.layout import print_drained, print_staged_changes, tags
@@ -12,10 +11,8 @@ from garage_lite.cli.shell.tables import Row, age, capacity, print_table, short_
 from garage_lite.cli.shell.terminal import print_warning, printable_lines
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import NodeAssignedRole, NodeResp
-    from garage_lite.web.admin.api.health import ListClusterTroublesResponse
+lazy from garage_lite.web.admin.api.cluster import NodeAssignedRole, NodeResp
+lazy from garage_lite.web.admin.api.health import ListClusterTroublesResponse
 
 _COLUMNS: Row = (
     "ID",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import count
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.remote.protection import parse_period
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -12,9 +12,7 @@ from garage_lite.cli.shell.tables import Row, print_table
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.buckets import LifecycleRule
+lazy from garage_lite.web.admin.api.buckets import LifecycleRule
 
 _RULE_ID: Final = "expire-uploads"
 

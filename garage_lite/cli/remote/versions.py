@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.cli.remote.access import switch_setting
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
@@ -12,14 +12,12 @@ from garage_lite.core.model.confirmation import LATER
 from garage_lite.core.text.normalize import printable
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import (
-        BucketVersionUsage,
-        EmptyBucketRequest,
-        EmptyBucketResponse,
-        GetBucketVersionUsageParameters,
-    )
+lazy from garage_lite.web.admin.api.bucket_settings import (
+    BucketVersionUsage,
+    EmptyBucketRequest,
+    EmptyBucketResponse,
+    GetBucketVersionUsageParameters,
+)
 
 _EXAMPLES_MAX: Final = 10
 _USAGE_SUMS: Final = (

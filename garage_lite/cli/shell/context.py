@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.cli.shell.command import JSON
 from garage_lite.cli.shell.json_output import JsonOutput
@@ -14,11 +14,11 @@ from garage_lite.config import Config, embedded, find_config_file, load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import ConfigError
 from garage_lite.web.admin.api import Call, NodeCall, Operation, ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
-    from garage_lite.web.admin.api.common import MultiResponse
-
+lazy from garage_lite.core.text.coded import code_of
+lazy from garage_lite.core.wire.mux import PeerFailed, missing_operation
+lazy from garage_lite.updates.program import CONTAINER_DIRECTORY
+lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+lazy from garage_lite.web.admin.api.common import MultiResponse
 
 PAGE_ROWS: Final = 10_000
 """Rows in one page of a list. Such a page fits an RPC message."""
@@ -60,9 +60,6 @@ class Api:
         Raises CommandFailed with the error's code and message, preceded by the operation's name if
         `named`. Unless `verbatim`, an unknown operation or field is blamed on the node's version.
         """
-        from garage_lite.core.text.coded import code_of
-        from garage_lite.core.wire.mux import PeerFailed, missing_operation
-
         try:
             return await self._call(operation, {} if parameters is None else parameters, seconds)
         except UnicodeEncodeError:
@@ -151,8 +148,6 @@ class Context:
         """Whether this is the program of the container image, and has a volume."""
         if not self.flags.volume:
             return False
-        from garage_lite.updates.program import CONTAINER_DIRECTORY
-
         return os.path.dirname(sys.executable) == CONTAINER_DIRECTORY
 
     def require_yes(self, message: str) -> None:

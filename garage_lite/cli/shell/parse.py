@@ -11,9 +11,11 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
+lazy import difflib
 
 from garage_lite.cli.shell.command import JSON, PROGRAM, Command, Commands, Option, Positional
 from garage_lite.core.text.normalize import DASHES, SPACES, plain
+lazy from garage_lite.cli.shell.usage import help_text, options_help
 
 Values = dict[str, Any]
 Parser = Callable[[Sequence[str]], tuple[Command, Values]]
@@ -102,15 +104,11 @@ class _Reader:
         return argument == "-h" and not re.match(r"[0-9a-fA-F]+@", following)
 
     def _help(self, path: tuple[str, ...], explicit: bool = True) -> HelpRequested:
-        from garage_lite.cli.shell.usage import help_text  # imported late: a node never needs it
-
         return HelpRequested(help_text(path, self._commands), explicit)
 
     def _help_on_next_words(self, path: tuple[str, ...]) -> HelpRequested:
         """Return the help that the words after `help` ask for."""
         if self._arguments[self._at :] in (["options"], ["flags"]):
-            from garage_lite.cli.shell.usage import options_help
-
             return HelpRequested(options_help(self._globals))
         for word in self._arguments[self._at :]:
             if path in self._commands or word.startswith("-"):
@@ -239,8 +237,6 @@ def _check_choice(positional: Positional, word: str | None) -> None:
 
 
 def _suggest(word: str, known: Mapping[str, Any] | Sequence[str], path: tuple[str, ...]) -> str:
-    import difflib  # imported late: only a mistyped command needs it
-
     close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
     return (
         f" (did you mean {close[0]}?)" if close else f" (see {' '.join((PROGRAM, *path))} --help)"

@@ -19,6 +19,9 @@ from garage_lite.cli.shell.terminal import print_error
 from garage_lite.config.paths import typed_path
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.system import find_certificate_authorities
+lazy from garage_lite.cli.shell.connect import open_client
+lazy from garage_lite.cli.shell.container import enter_node
+lazy from garage_lite.core.net.rpc.session import JSON_API
 
 
 def expand_paths(values: Values, arguments: Iterable[Option | Positional]) -> None:
@@ -40,8 +43,6 @@ def run(target: str, values: Values, environ: Mapping[str, str], parser: Parser)
     try:
         context = Context(values, environ)
         if context.in_container and target != "local.server:server":
-            from garage_lite.cli.shell.container import enter_node
-
             enter_node(context, parser)
         with context.json.without_text():
             if inspect.iscoroutinefunction(function):
@@ -58,9 +59,6 @@ async def with_node[T](function: Callable[[Context, Api], Awaitable[T]], context
 
     Raises CommandFailed or GarageLiteError.
     """
-    from garage_lite.cli.shell.connect import open_client
-    from garage_lite.core.net.rpc.session import JSON_API
-
     async with open_client(context) as (client, node):
 
         async def call(operation: str, parameters: Any, seconds: float) -> Any:

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.core.ids import SHORT_ID_DIGITS
 from garage_lite.core.text.normalize import printable
 from garage_lite.system import offset_ms
 from garage_lite.units import format_size
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.buckets import ApiBucketKeyPerm
+lazy from garage_lite.web.admin.api.buckets import ApiBucketKeyPerm
 
 Row = Sequence[str]
 

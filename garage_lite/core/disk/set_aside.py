@@ -15,7 +15,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.block.refcount import live_count
 from garage_lite.core.disk.fs.atomic import make_directory_durably
@@ -38,9 +38,7 @@ from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.ports import Files
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.coded import coded
-
-if TYPE_CHECKING:
-    from garage_lite.core.disk.lsm.doctor import ExaminedStore
+lazy from garage_lite.core.disk.lsm.doctor import ExaminedStore, Thoroughness, examine
 
 log = logging.getLogger(__name__)
 
@@ -159,8 +157,6 @@ class SetAsideRows:
         return False
 
     def _open(self, name: str) -> ExaminedStore:
-        from garage_lite.core.disk.lsm.doctor import Thoroughness, examine  # Few nodes need it.
-
         if name not in self._opened:
             self._opened[name] = examine(
                 self._files,

@@ -15,7 +15,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, cached_property, lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from zlib import crc32
 
 from blake3 import blake3
@@ -25,9 +25,7 @@ from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.model.rowkeys import TABLE_AND_PARTITION, partition_of_row, table_of
 from garage_lite.core.table.schema import is_catalog
 from garage_lite.core.table.specs import SPECS, SYNCED_TABLES, TableGroup
-
-if TYPE_CHECKING:
-    from garage_lite.core.sync.range_index import RangeIndexes
+lazy from garage_lite.core.sync.range_index import RangeIndexes
 
 SLOTS: Final = 64
 DIGEST_BYTES: Final = 8 * SLOTS
@@ -178,8 +176,6 @@ class DigestCache:
 
     @cached_property
     def indexes(self) -> RangeIndexes:
-        from garage_lite.core.sync.range_index import RangeIndexes  # a single node needs none
-
         return RangeIndexes()
 
     def get(self, shard: Shard) -> ShardDigest | None:

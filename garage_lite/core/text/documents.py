@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from typing import Any, Final
+lazy import tomllib
 
 from garage_lite.core.text.normalize import (
     DASHES,
@@ -43,8 +44,6 @@ _TOML_TOKEN: Final = (
 
 def parse_toml(content: bytes) -> dict[str, Any]:
     """Parse a TOML file. Raises TextError."""
-    import tomllib  # imported late: the JSON functions do not need it
-
     text, is_guess = decode_or_guess(content)
     if not is_guess:
         try:

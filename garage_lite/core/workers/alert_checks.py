@@ -18,6 +18,7 @@ from garage_lite.core.model.mass_changes import Alert
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.mass_changes import UndoState
 from garage_lite.core.store.objects.service import Objects
+lazy from garage_lite.core.store.versions.undo_check import check_undo
 
 log = logging.getLogger(__name__)
 
@@ -92,8 +93,6 @@ class AlertChecks:
         self._efforts[id_] = _Effort(spent_ms, ended_ms + max(_PAUSE_FACTOR * spent_ms, retry_ms))
 
     async def _ask_undo(self, change: Burst, bucket: Bucket) -> UndoState:
-        from garage_lite.core.store.versions.undo_check import check_undo  # Few nodes need it.
-
         found = await check_undo(
             self._listing,
             self._objects,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
 
 from garage_lite.core.block.resync import lost_rows, resync_rows
 from garage_lite.core.cluster.block.backups import ClusterBackups
@@ -54,10 +53,11 @@ from garage_lite.core.workers.table.dead_nodes import DeadNodeWorker
 from garage_lite.core.workers.table.early_cascade import EarlyCascadeWorker
 from garage_lite.core.workers.table.paxos_recovery import PaxosRecoveryWorker
 from garage_lite.core.workers.table.tombstone_gc import TombstoneGcWorker
-
-if TYPE_CHECKING:
-    from garage_lite.core.workers.block.backup_repair import BackupRepair
-    from garage_lite.core.workers.block.emptying.service import EmptyingJobs, EmptyingStatus
+lazy from garage_lite.core.workers.block.backup_repair import BackupRepair
+lazy from garage_lite.core.workers.block.bulk_fetch import BulkFetch
+lazy from garage_lite.core.workers.block.emptying.healing import Healers
+lazy from garage_lite.core.workers.block.emptying.service import EmptyingJobs, EmptyingStatus
+lazy from garage_lite.core.workers.block_files.convert import ConversionWorker
 
 
 class Workers:
@@ -147,8 +147,6 @@ class Workers:
 
     @cached_property
     def _repair(self) -> BackupRepair:
-        from garage_lite.core.workers.block.backup_repair import BackupRepair
-
         parts = self.resync, self.backups, self._fetcher, self._layout, self.runner
         return BackupRepair(*parts, self.losses.tracker.note_recovery)
 
@@ -224,8 +222,6 @@ class Workers:
         store.files.compaction.is_in_doubt = in_doubt
         self.runner.add(PackWorker(store, store.files))
         if not store.files.is_fully_indexed:
-            from garage_lite.core.workers.block_files.convert import ConversionWorker
-
             self.runner.add(ConversionWorker(store, store.files, self.variables))
         if state.get(BLOCKS_LOST):
             self.runner.add(BlockRepairWorker(store, lambda: state.set(BLOCKS_LOST, None)))
@@ -233,8 +229,6 @@ class Workers:
     def _start_bulk_fetch(
         self, blocks: BlockCoordinator, sync: AntiEntropy, missing: BlockHash
     ) -> None:
-        from garage_lite.core.workers.block.bulk_fetch import BulkFetch
-
         waits = self.sync.awaits_references
         fetch = BulkFetch(
             self.resync, sync.cluster, self._layout, blocks.throttle, self.variables, waits
@@ -244,8 +238,6 @@ class Workers:
     @cached_property
     def emptying(self) -> EmptyingJobs:
         """The jobs that empty data directories. The first use resumes those of the last run."""
-        from garage_lite.core.workers.block.emptying.healing import Healers
-        from garage_lite.core.workers.block.emptying.service import EmptyingJobs
 
         def are_peers_up() -> bool:
             others = self._layout.history.current.roles.keys() - {self._cluster.node}

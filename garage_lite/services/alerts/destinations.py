@@ -10,6 +10,7 @@ from typing import Any, Final
 from garage_lite.core.records import stored, unpack
 from garage_lite.services.alerts.webhook import Mail, Webhook, post
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
+lazy from garage_lite.services.alerts.mail import mail
 
 LANGUAGES: Final = ("en", "fr")
 CHANNELS: Final = ("webhook", "mail")
@@ -55,6 +56,4 @@ class Destinations:
         if channel == "webhook":
             await post(unpack(Webhook, settings), message)
         else:
-            from garage_lite.services.alerts.mail import mail
-
             await mail(unpack(Mail, settings | {"to": only_to or settings["to"]}), message)

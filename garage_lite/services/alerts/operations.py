@@ -13,7 +13,7 @@ import logging
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import NodeError
@@ -34,19 +34,17 @@ from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.alerts import (
-        AlertHeartbeat,
-        AlertHeartbeatRequest,
-        AlertMail,
-        AlertMailRequest,
-        AlertSettings,
-        AlertWebhookRequest,
-        SendTestHeartbeatResponse,
-        SentAlert,
-        UpdateAlertSettingsRequest,
-    )
+lazy from garage_lite.web.admin.api.alerts import (
+    AlertHeartbeat,
+    AlertHeartbeatRequest,
+    AlertMail,
+    AlertMailRequest,
+    AlertSettings,
+    AlertWebhookRequest,
+    SendTestHeartbeatResponse,
+    SentAlert,
+    UpdateAlertSettingsRequest,
+)
 
 log = logging.getLogger(__name__)
 

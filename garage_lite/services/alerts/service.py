@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
@@ -19,9 +19,7 @@ from garage_lite.services.alerts.operations import (
 )
 from garage_lite.services.alerts.webhook import NotSent
 from garage_lite.web.admin.protocol.context import AdminContext
-
-if TYPE_CHECKING:
-    from garage_lite.services.alerts.heartbeat import Heartbeat
+lazy from garage_lite.services.alerts.heartbeat import Heartbeat
 
 log = logging.getLogger(__name__)
 
@@ -78,8 +76,6 @@ class AlertService:
         if url is None:
             self.heartbeat = None
         elif self.heartbeat is None or self.heartbeat.url != url:
-            from garage_lite.services.alerts.heartbeat import Heartbeat
-
             self.heartbeat = Heartbeat(self._context, url, is_new=not is_starting)
 
     def _note_heartbeat(self, url: str, error: NotSent | None) -> None:

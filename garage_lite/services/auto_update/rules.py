@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.updates.manifest import (
@@ -21,11 +21,9 @@ from garage_lite.updates.manifest import (
     select_artifact,
     version_key,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.updates.feed import Listed
-    from garage_lite.updates.peers import PeerVersion
-    from garage_lite.web.admin.api.updates import UpdateStatus
+lazy from garage_lite.updates.feed import Listed
+lazy from garage_lite.updates.peers import PeerVersion
+lazy from garage_lite.web.admin.api.updates import UpdateStatus
 
 NIGHT_HOURS: Final = range(2, 5)
 PEER_UPTIME_SECONDS_MIN: Final = 300

@@ -9,7 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from garage_lite import __version__
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
@@ -41,23 +41,22 @@ from garage_lite.updates.peers import peer_problem
 from garage_lite.updates.program import own_architecture, require_replaceable
 from garage_lite.updates.settings import UpdateSettings, load_settings, save_settings
 from garage_lite.web.admin.protocol.fields import format_optional_date
+lazy from garage_lite.web.admin.api.updates import UpdateStatusAvailable, UpdateStatusFailed
 
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.updates import UpdateStatusAvailable, UpdateStatusFailed
 
-    class ServiceStatus(TypedDict, total=False):
-        """The members of UpdateStatus that the service knows."""
+class ServiceStatus(TypedDict, total=False):
+    """The members of UpdateStatus that the service knows."""
 
-        mode: str
-        utcOffsetMinutes: int | None
-        checking: bool
-        checkedAt: str | None
-        requested: bool
-        error: str | None
-        staleList: str | None
-        failed: UpdateStatusFailed | None
-        waitingFor: str | None
-        available: UpdateStatusAvailable | None
+    mode: str
+    utcOffsetMinutes: int | None
+    checking: bool
+    checkedAt: str | None
+    requested: bool
+    error: str | None
+    staleList: str | None
+    failed: UpdateStatusFailed | None
+    waitingFor: str | None
+    available: UpdateStatusAvailable | None
 
 
 log = logging.getLogger(__name__)

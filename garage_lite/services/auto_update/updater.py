@@ -54,6 +54,7 @@ from garage_lite.updates.program import (
     require_runnable,
 )
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+lazy from garage_lite.updates.freshness import load_seen
 
 log = logging.getLogger(__name__)
 RESTART_DELAY_SECONDS: Final = 0.5
@@ -265,8 +266,6 @@ class Updater:
 
     def _replaced_keys(self) -> set[str]:
         """Return the keys that a list of releases has declared invalid."""
-        from garage_lite.updates.freshness import load_seen
-
         *earlier, current = load_seen(self.files, self.directory).keys
         return {each for keys in earlier for each in keys} - {*current}
 

@@ -10,17 +10,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import LEFT_OUT_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.text.normalize import printable
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.repository.root import Generation, Root
-    from garage_lite.web.admin.api.backup import BackupNamedBucket
+lazy from garage_lite.services.backup.repository.root import Generation, Root
+lazy from garage_lite.web.admin.api.backup import BackupNamedBucket
 
 _ID: Final = re.compile("[0-9a-f]{16,64}")
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from garage_lite.core.health.backups import DamagedGeneration
 from garage_lite.services.backup.left_out import buckets_json, left_out_of
@@ -11,13 +10,8 @@ from garage_lite.services.backup.opening.connect import Description
 from garage_lite.services.backup.repository.backend import WrongPassphrase
 from garage_lite.services.backup.repository.retention import retention_json
 from garage_lite.web.admin.protocol.fields import format_date
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.repository.root import Generation
-    from garage_lite.web.admin.api.backup import (
-        BackupGeneration,
-        BackupGenerations,
-    )
+lazy from garage_lite.services.backup.repository.root import Generation
+lazy from garage_lite.web.admin.api.backup import BackupGeneration, BackupGenerations
 
 
 def generations_json(

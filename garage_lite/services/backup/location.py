@@ -7,7 +7,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 from urllib.parse import quote
 from urllib.parse import unquote as unescape
 
@@ -15,15 +15,14 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.mass_changes import Hold
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
-
-if TYPE_CHECKING:
-    from garage_lite.core.block.pacing import TokenBucket
-    from garage_lite.core.disk.monitor import Disk
-    from garage_lite.core.ports import Files
-    from garage_lite.services.backup.repository.caches import Caches
-    from garage_lite.services.backup.repository.readers import Sharing
-    from garage_lite.services.backup.repository.root import Owner
-    from garage_lite.services.transfer.mirror.bandwidth import Limit
+lazy from garage_lite.core.block.pacing import TokenBucket
+lazy from garage_lite.core.disk.monitor import Disk
+lazy from garage_lite.core.ports import Files
+lazy from garage_lite.services.backup.repository.caches import Caches
+lazy from garage_lite.services.backup.repository.readers import Sharing
+lazy from garage_lite.services.backup.repository.root import Owner
+lazy from garage_lite.services.transfer.client.endpoint import split_url
+lazy from garage_lite.services.transfer.mirror.bandwidth import Limit
 
 FRIEND: Final = "friend:"
 _PREFIX_BYTES_MAX: Final = 900
@@ -190,8 +189,6 @@ def split_s3_address(address: str) -> tuple[str, str, str]:
 
     Raises InvalidArgument.
     """
-    from garage_lite.services.transfer.client.endpoint import split_url
-
     server, path = split_url(address)
     bucket, *folders = [each for each in unescape(path).split("/") if each] or [""]
     if not _BUCKET.fullmatch(bucket):

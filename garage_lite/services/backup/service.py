@@ -14,7 +14,7 @@ import errno
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Set
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import (
     GarageLiteError,
@@ -45,14 +45,22 @@ from garage_lite.services.backup.schedule.dispatcher import Dispatcher
 from garage_lite.services.backup.schedule.priorities import Claim, Kind
 from garage_lite.services.backup.secret_file import Secrets
 from garage_lite.services.backup.sources.snapshot import NO_LAYOUT, discard_snapshot
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.repository.root import Root
-    from garage_lite.services.backup.schedule.jobs import Report
-    from garage_lite.services.backup.schedule.runner import Runner
-    from garage_lite.services.backup.schedule.scheduled import Destination
-    from garage_lite.services.backup.sources.source import BackupSource
-    from garage_lite.web.admin.api.backup import BackupGenerations, BackupListing
+lazy from garage_lite.services.backup.repository.root import Root
+lazy from garage_lite.services.backup.restore.saved_keys import find_keys
+lazy from garage_lite.services.backup.schedule.jobs import Report
+lazy from garage_lite.services.backup.schedule.passphrase_change import change_on_node
+lazy from garage_lite.services.backup.schedule.planning import Plan
+lazy from garage_lite.services.backup.schedule.rotation import secret_keys
+lazy from garage_lite.services.backup.schedule.runner import Runner
+lazy from garage_lite.services.backup.schedule.scheduled import (
+    Destination,
+    changed_schedule,
+    check_request,
+    retention_fields,
+)
+lazy from garage_lite.services.backup.sources.running import node_source
+lazy from garage_lite.services.backup.sources.source import BackupSource
+lazy from garage_lite.web.admin.api.backup import BackupGenerations, BackupListing
 
 log = logging.getLogger(__name__)
 
@@ -183,8 +191,6 @@ class BackupService(Destinations):
     @contextlib.asynccontextmanager
     async def _node_source(self) -> AsyncIterator[BackupSource]:
         await import_in_thread("sources.running")
-        from garage_lite.services.backup.sources.running import node_source
-
         names = self._hostname, self._console_directory
         async with node_source(self.host, self.node, *names, self.note) as source:
             yield source
@@ -220,8 +226,6 @@ class BackupService(Destinations):
     async def cluster_keys(self, wanted: Set[str]) -> list[bytes]:
         """See `saved_keys.find_keys`."""
         await import_in_thread("restore.saved_keys")
-        from garage_lite.services.backup.restore.saved_keys import find_keys
-
         return await find_keys(self.host, self.record.destinations, self.browsing, wanted)
 
     async def generations(self, address: str) -> BackupGenerations:
@@ -257,8 +261,6 @@ class BackupService(Destinations):
     async def change_passphrase(self, address: str, passphrase: str, is_generated: bool) -> None:
         """A job at the destination stops meanwhile. Raises GarageLiteError."""
         await import_in_thread("schedule.passphrase_change")
-        from garage_lite.services.backup.schedule.passphrase_change import change_on_node
-
         address = self.scheduled(address).address
         async with (
             self._changing(address),
@@ -315,9 +317,6 @@ class BackupService(Destinations):
             raise InvalidArgument(self.refusal)
         await import_in_thread("schedule.scheduled")
         await import_in_thread("schedule.planning")
-        from garage_lite.services.backup.schedule.planning import Plan
-        from garage_lite.services.backup.schedule.scheduled import check_request
-
         address = check_request(address, interval_s, options)
         async with self._changing(address):
             self.record.replaced_by(address, add=options.add)  # refuses before anything is written
@@ -357,11 +356,6 @@ class BackupService(Destinations):
 
         An encrypted backup that exists stays encrypted, and keeps its passphrase.
         """
-        from garage_lite.services.backup.schedule.scheduled import (
-            changed_schedule,
-            retention_fields,
-        )
-
         old = self.record.find(address)
         wanted = changed_schedule(old or BackupSchedule(address, 0, 0), options)
         stored = self.secrets.of(address)
@@ -423,8 +417,6 @@ class BackupService(Destinations):
 
     async def _forget_secrets(self) -> None:
         """Remove the secrets and the caches of the destinations that are no longer scheduled."""
-        from garage_lite.services.backup.schedule.rotation import secret_keys
-
         await self.caches.keep_only([*self.addresses(), *self._changes])
         try:
             kept = [*self.addresses(), *self._changes, *secret_keys(self.record)]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.net.rpc.session import RpcRequest
@@ -15,12 +15,24 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
-
-if TYPE_CHECKING:
-    from garage_lite.services.certificates.diagnosis import DomainFinding, Observations
-    from garage_lite.services.certificates.service import HttpsService
-    from garage_lite.services.certificates.settings import HttpsSettings
-    from garage_lite.web.admin.api import certificates as api
+lazy from garage_lite.services.certificates.builds import DEBIAN
+lazy from garage_lite.services.certificates.diagnosis import (
+    FORWARDING_HELPS,
+    DomainFinding,
+    Observations,
+    diagnose,
+    records,
+    verdict,
+)
+lazy from garage_lite.services.certificates.providers import PROVIDERS
+lazy from garage_lite.services.certificates.service import HttpsService
+lazy from garage_lite.services.certificates.settings import (
+    DNS_01,
+    HTTP_01,
+    HttpsSettings,
+    parse_domain,
+)
+lazy from garage_lite.web.admin.api import certificates as api
 
 HTTPS: Final[ServiceKey[Lazy[HttpsService]]] = ServiceKey()
 
@@ -109,9 +121,6 @@ def _settings_json(settings: HttpsSettings) -> api.HttpsSettings:
 
 
 async def _status(context: AdminContext, service: HttpsService) -> api.HttpsStatus:
-    from garage_lite.services.certificates.builds import DEBIAN
-    from garage_lite.services.certificates.providers import PROVIDERS
-
     has_lego = await service.has_lego()
     build = await service.lego.build() or DEBIAN
     settings, now_ms = service.settings, context.clock.now_ms()
@@ -159,14 +168,6 @@ async def check_domain(
     context: AdminContext, request: api.CheckDomainRequest
 ) -> api.CheckDomainResponse:
     """Check a domain. No setting changes."""
-    from garage_lite.services.certificates.diagnosis import (
-        FORWARDING_HELPS,
-        diagnose,
-        records,
-        verdict,
-    )
-    from garage_lite.services.certificates.settings import DNS_01, HTTP_01, parse_domain
-
     text, challenge = request["domain"], request.get("challenge") or HTTP_01
     if challenge not in (HTTP_01, DNS_01):
         raise bad_request(f"`challenge` must be {HTTP_01} or {DNS_01}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.workers.runtime.lazy import Lazy
@@ -11,10 +11,8 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.fields import format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.services.dynamic_dns.service import DynamicDns
-    from garage_lite.web.admin.api.dynamic_dns import DynamicDnsStatus, SetDynamicDnsRequest
+lazy from garage_lite.services.dynamic_dns.service import DynamicDns
+lazy from garage_lite.web.admin.api.dynamic_dns import DynamicDnsStatus, SetDynamicDnsRequest
 
 DYNAMIC_DNS: Final[ServiceKey[Lazy[DynamicDns]]] = ServiceKey()
 

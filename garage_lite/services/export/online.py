@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.model.buckets import Bucket
@@ -16,9 +16,7 @@ from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.wire.mux import BUSY, PeerFailed
 from garage_lite.services.export.source import BucketFacts, Content, Entry, ExportFailed, Unreadable
 from garage_lite.web.admin.api import ops
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 CALL_SECONDS: Final = 60.0
 STALL_SECONDS: Final = 300.0

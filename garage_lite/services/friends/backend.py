@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import NodeError
@@ -31,10 +31,7 @@ from garage_lite.services.backup.repository.traffic import Transfer
 from garage_lite.services.friends import protocol
 from garage_lite.services.friends.link import FriendLink, Links, NotKnown, is_refusal
 from garage_lite.services.friends.protocol import READ_BYTES_MAX, Selector, Status, Version
-
-if TYPE_CHECKING:
-    from garage_lite.services.transfer.mirror.bandwidth import Pacer
-
+lazy from garage_lite.services.transfer.mirror.bandwidth import Pacer
 
 RETRY_SECONDS: Final = 0.25
 _TRIES_MAX: Final = 5

@@ -9,7 +9,7 @@ import logging
 import re
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
@@ -19,9 +19,7 @@ from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.services.friends.record import Friend, key_pair
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.friends import FriendCopy
+lazy from garage_lite.web.admin.api.friends import FriendCopy
 
 log = logging.getLogger(__name__)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.text.coded import coded
@@ -16,25 +16,25 @@ from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.services.friends.protocol import Status
-    from garage_lite.services.friends.service import Friends, Friendship
-    from garage_lite.web.admin.api.friends import (
-        AddFriendRequest,
-        CancelFriendCopyRequest,
-        ExportFriendBackupRequest,
-        Friend,
-        FriendHere,
-        FriendThere,
-        GetFriendRecoveryCodeRequest,
-        GetFriendRecoveryCodeResponse,
-        ImportFriendBackupRequest,
-        InviteFriendRequest,
-        InviteFriendResponse,
-        RemoveFriendRequest,
-        RemoveFriendResponse,
-    )
+lazy from garage_lite.services.friends.codes import decode
+lazy from garage_lite.services.friends.protocol import Status
+lazy from garage_lite.services.friends.record import normal_name, suggested_name
+lazy from garage_lite.services.friends.service import Friends, Friendship
+lazy from garage_lite.web.admin.api.friends import (
+    AddFriendRequest,
+    CancelFriendCopyRequest,
+    ExportFriendBackupRequest,
+    Friend,
+    FriendHere,
+    FriendThere,
+    GetFriendRecoveryCodeRequest,
+    GetFriendRecoveryCodeResponse,
+    ImportFriendBackupRequest,
+    InviteFriendRequest,
+    InviteFriendResponse,
+    RemoveFriendRequest,
+    RemoveFriendResponse,
+)
 
 FRIENDS: Final[ServiceKey[Lazy[Friends]]] = ServiceKey()
 _INVITATION_SECONDS: Final = 7 * 24 * 3600
@@ -62,8 +62,6 @@ async def invite(context: AdminContext, request: InviteFriendRequest) -> InviteF
     if not 0 < seconds <= _INVITATION_SECONDS_MAX:
         raise bad_request(coded("friend.expiry", "A code can last from 1 second to 30 days."))
     friends = await _friends(context)
-    from garage_lite.services.friends.record import normal_name
-
     name = normal_name(text)
     code = await friends.invite(name, space, seconds, context.facts.hostname)
     return {
@@ -80,9 +78,6 @@ async def add(context: AdminContext, request: AddFriendRequest) -> Friend:
     text, name = request["code"], request.get("name")
     space = request.get("space") or 0
     friends = await _friends(context)
-    from garage_lite.services.friends.codes import decode
-    from garage_lite.services.friends.record import normal_name, suggested_name
-
     code = decode(text)
     name = normal_name(name) if name else suggested_name(getattr(code, "name", ""))
     friendship = await friends.add(code, name, space)

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from garage_lite.core.errors import CallerError, InvalidArgument
 from garage_lite.core.model.access.identity_policy import (
@@ -28,26 +28,24 @@ from garage_lite.services.provisioning.declaration import (
 )
 from garage_lite.web.admin.api import Call, ops
 from garage_lite.web.admin.protocol.fields import parse_date_ms
+lazy from garage_lite.web.admin.api.accounts import (
+    AccountInfo,
+    CreateAccountRequest,
+    UpdateAccountRequest,
+)
+lazy from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
+lazy from garage_lite.web.admin.api.buckets import (
+    ListBucketsResponseItem,
+    PublicAccess,
+    UpdateBucketRequestBody,
+)
+lazy from garage_lite.web.admin.api.keys import (
+    GetKeyInfoResponse,
+    ImportKeyRequest,
+    UpdateKeyRequestBody,
+)
 
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.accounts import (
-        AccountInfo,
-        CreateAccountRequest,
-        UpdateAccountRequest,
-    )
-    from garage_lite.web.admin.api.bucket_settings import BucketAccessSwitchRequest
-    from garage_lite.web.admin.api.buckets import (
-        ListBucketsResponseItem,
-        PublicAccess,
-        UpdateBucketRequestBody,
-    )
-    from garage_lite.web.admin.api.keys import (
-        GetKeyInfoResponse,
-        ImportKeyRequest,
-        UpdateKeyRequestBody,
-    )
-
-    Holder = AccountInfo | GetKeyInfoResponse
+type Holder = AccountInfo | GetKeyInfoResponse
 
 
 class Caller(Protocol):

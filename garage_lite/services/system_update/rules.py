@@ -8,14 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.services.auto_update.rules import Wait, is_night
 from garage_lite.services.system_update.facts import Facts, kernel_number
 from garage_lite.services.system_update.support import Support
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.updates import UpdateStatus
+lazy from garage_lite.web.admin.api.updates import UpdateStatus
 
 DAY_SECONDS: Final = 86_400
 SETTLED_SECONDS: Final = 6 * 3600

@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.disk.fs.atomic import write_and_rename
 from garage_lite.core.errors import GarageLiteError
@@ -32,9 +32,7 @@ from garage_lite.updates.program import own_architecture, running_kernel
 from garage_lite.updates.settings import load_settings
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import format_optional_date
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.updates import SystemUpdateStatus
+lazy from garage_lite.web.admin.api.updates import SystemUpdateStatus
 
 log = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
@@ -20,9 +20,7 @@ from garage_lite.core.text.coded import shortened, with_codes
 from garage_lite.web.admin.api import Signature
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import MultiResponse
+lazy from garage_lite.web.admin.api.common import MultiResponse
 
 MESSAGE_CHARS_MAX: Final = 1000
 """Maximum length of another node's error message."""

@@ -19,6 +19,7 @@ from typing import Any, Final
 from garage_lite.core.model.website import DEFAULT_INDEX
 from garage_lite.web.admin.protocol.operation import AdminOperation, Body
 from garage_lite.web.admin.protocol.validation import members, without_extra_fields
+lazy from garage_lite.web.admin.api.buckets import CorsRule
 
 log = logging.getLogger(__name__)
 
@@ -45,8 +46,6 @@ def known_body(wanted: AdminOperation, body: Any) -> Any:
     body = without_extra_fields(without_blanks(wanted.name, body), kind, removed)
     if wanted.name == "UpdateBucket" and isinstance(body, dict) and "corsRules" in body:
         # Lifecycle rules keep theirs, because a rule without one of its filters deletes more.
-        from garage_lite.web.admin.api.buckets import CorsRule
-
         body["corsRules"] = without_extra_fields(body["corsRules"], list[CorsRule], removed)
     if removed:
         names = ", ".join(ascii(name[:64]) for name in sorted(set(removed))[:LOGGED_FIELDS_MAX])

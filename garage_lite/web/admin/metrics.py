@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
@@ -28,9 +28,7 @@ from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.disks import as_shown
 from garage_lite.web.admin.prometheus import Exposition, Sample
 from garage_lite.web.admin.protocol.context import MIRROR_STATES, SYSTEM_UPDATES, AdminContext
-
-if TYPE_CHECKING:
-    from garage_lite.core.store.objects.website_cache import WebsiteCache
+lazy from garage_lite.core.store.objects.website_cache import WebsiteCache
 
 _LISTENERS: Final = {
     "api_s3": "API calls to the various S3 API endpoints",

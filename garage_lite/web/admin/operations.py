@@ -8,7 +8,7 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError, QuorumNotReached, Unavailable
 from garage_lite.web.admin.api import Call
@@ -16,9 +16,9 @@ from garage_lite.web.admin.fan_out import matching_nodes, on_nodes
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.operation import AdminOperation, Authorize, Body
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import NodeSelection
+lazy from garage_lite.web.admin.api import common
+lazy from garage_lite.web.admin.api.common import NodeSelection
+lazy from garage_lite.web.admin.protocol.validation import from_query, validated
 
 log = logging.getLogger(__name__)
 
@@ -86,8 +86,6 @@ def validated_request(wanted: AdminOperation, parameters: Any, what: str = "the 
     kind = wanted.signature.request_type()
     if kind is None and parameters in (None, {}):
         return None  # A node calls such operations itself, and needs no validator for them.
-    from garage_lite.web.admin.protocol.validation import from_query, validated
-
     if wanted.body in (Body.NONE, Body.MEMBER) and not wanted.per_node:
         parameters = from_query(parameters, kind)
     return validated(parameters, kind, what)
@@ -121,9 +119,6 @@ def _selection(parameters: Any) -> NodeSelection:
     usual: NodeSelection = {"node": "self", "body": {}}
     if parameters == usual:
         return usual  # Peers send this in the background, and it needs no validator.
-    from garage_lite.web.admin.api import common
-    from garage_lite.web.admin.protocol.validation import validated
-
     selection: NodeSelection = validated(parameters, common.NodeSelection)
     return selection
 

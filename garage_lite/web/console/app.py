@@ -21,7 +21,7 @@ import importlib
 import json
 import logging
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 from aiohttp import web
@@ -59,9 +59,10 @@ from garage_lite.web.http.redaction import redacted
 from garage_lite.web.http.request import NOBODY
 from garage_lite.web.i18n import LANGUAGES
 from garage_lite.web.server_messages import messages_in, translations
-
-if TYPE_CHECKING:
-    from garage_lite.web.console.routes import Routes
+lazy from garage_lite.web.console import offline
+lazy from garage_lite.web.console.dav.service import Drive
+lazy from garage_lite.web.console.handlers.member_operations import call_as_member, require_rule
+lazy from garage_lite.web.console.routes import ROUTES, Routes
 
 log = logging.getLogger(__name__)
 
@@ -83,8 +84,6 @@ _OFFLINE_HEADER: Final = "X-Garage-Lite-Offline"
 
 @cache
 def _load_routes() -> Routes:
-    from garage_lite.web.console.routes import ROUTES  # imported on first use, to save memory
-
     return ROUTES
 
 
@@ -131,8 +130,6 @@ def is_drive_request(request: web.BaseRequest) -> bool:
 async def _serve_drive(console: Console, request: web.BaseRequest) -> web.StreamResponse:
     if console.drive is None:  # It is imported on first use, to save memory.
         await asyncio.to_thread(importlib.import_module, "garage_lite.web.console.dav.service")
-    from garage_lite.web.console.dav.service import Drive
-
     console.drive = console.drive or Drive(console).serve
     return await console.drive(request)
 
@@ -208,8 +205,6 @@ async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamRes
     request, access = ctx.request, AccessLevel.ADMIN if route is None else route.access
     node, is_refused = ctx.console.node, False
     if node is not None and node.admin.workers.copy_check.is_cut_off():
-        from garage_lite.web.console import offline
-
         is_refused = await offline.enter(ctx, route)
     await identify(ctx)
     if ctx.session is not None:
@@ -226,8 +221,6 @@ async def _authorized(ctx: RequestContext, route: Route | None) -> web.StreamRes
     if is_refused and ctx.refusal is not None:
         raise ctx.refusal
     if ctx.is_member and access is AccessLevel.ADMIN:
-        from garage_lite.web.console.handlers.member_operations import require_rule
-
         require_rule(None if route is not None else ctx.operation)
     is_confirmed = ctx.session is not None and _CONFIRM_HEADER in request.headers
     if is_confirmed or (ctx.operation is not None and ctx.operation.password):
@@ -246,8 +239,6 @@ async def _call_operation(ctx: RequestContext, name: str, parameters: Any) -> An
         elif name == "UpdateAccount":
             await refuse_own_lockout(ctx, parameters)
         return await call(ctx.node.admin, name, parameters)
-    from garage_lite.web.console.handlers.member_operations import call_as_member
-
     return await call_as_member(ctx, name, parameters)
 
 

@@ -21,6 +21,9 @@ from garage_lite.web.s3.protocol.headers import http_date
 from garage_lite.web.s3.protocol.operations import find_operation
 from garage_lite.web.s3.protocol.request import S3Request
 from garage_lite.web.s3.protocol.responses import await_deferred_body
+lazy from garage_lite.web.s3.auth.tried_key import tried_key
+lazy from garage_lite.web.s3.links.service import explain, serve_link
+lazy from garage_lite.web.s3.other_apis import respond
 
 _SHARE_BUCKET: Final = SHARE_PATH.strip("/")
 _CALL_TYPES: Final = ("application/x-www-form-urlencoded", "application/x-amz-json")
@@ -57,8 +60,6 @@ class S3Service:
         request.request_id, request.address = exchange.request_id, exchange.address
         request.connection, request.environment = exchange.protocol, self._environment
         if request.bucket_name == _SHARE_BUCKET and request.host_bucket is None:
-            from garage_lite.web.s3.links.service import serve_link
-
             return await serve_link(self._context, exchange)
         try:
             if request.bucket_name in _OTHER_APIS and (other := await self._other_api(request)):
@@ -80,8 +81,6 @@ class S3Service:
 
     def _name_tried_key(self, exchange: HttpExchange) -> None:
         if exchange.requester == NOBODY:
-            from garage_lite.web.s3.auth.tried_key import tried_key
-
             exchange.requester = tried_key(exchange, self._context.catalog)
 
     async def _other_api(self, request: S3Request) -> HttpResponse | None:
@@ -91,8 +90,6 @@ class S3Service:
                 return None
         elif not request.key.startswith((b"admin/", b"kms/")):
             return None
-        from garage_lite.web.s3.other_apis import respond
-
         return await respond(self._context, self._verifier, request)
 
     def labels(self, exchange: HttpExchange) -> Labels:
@@ -111,8 +108,6 @@ class S3Service:
         """Return the S3 error response for an exception."""
         request = exchange.request
         if request and request.bucket_name == _SHARE_BUCKET and request.host_bucket is None:
-            from garage_lite.web.s3.links.service import explain
-
             return explain(error, request)
         self._name_tried_key(exchange)
         s3_error = as_s3_error(error)

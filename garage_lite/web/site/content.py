@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
@@ -18,9 +18,7 @@ from garage_lite.web.s3.protocol.headers import NAMES, validator_headers
 from garage_lite.web.site.access import ReadCheck
 from garage_lite.web.site.encodings import Variant, accepted
 from garage_lite.web.site.source import PageSource
-
-if TYPE_CHECKING:
-    from garage_lite.web.site.variants import VariantChecker
+lazy from garage_lite.web.site.variants import VariantChecker
 
 _NOT_SENT: Final = ("content-type", REDIRECT_LOCATION_HEADER)
 _CHECKED_TYPES: Final = frozenset(

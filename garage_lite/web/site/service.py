@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import AccessDenied, NodeError, NoSuchBucket, NoSuchKey, Unavailable
 from garage_lite.core.metrics import Labels, RequestMetrics
@@ -42,9 +42,8 @@ from garage_lite.web.site.content import PageRequest, has_readable_object, serve
 from garage_lite.web.site.error_page import error_page
 from garage_lite.web.site.host import read_target, site_aliases
 from garage_lite.web.site.source import PageSource
-
-if TYPE_CHECKING:
-    from garage_lite.web.site.variants import VariantChecker
+lazy from garage_lite.web.site.cached_source import CachedSource
+lazy from garage_lite.web.site.variants import VariantChecker
 
 log: Final = logging.getLogger(__name__)
 METHODS: Final = ("GET", "HEAD", "OPTIONS")
@@ -118,14 +117,10 @@ class SiteService:
         objects = self._context.objects
         if (cache := objects.open_website_cache()) is None:
             return PageSource(objects, bucket.id)
-        from garage_lite.web.site.cached_source import CachedSource
-
         return CachedSource(objects, bucket, cache)
 
     def _variant_checker(self) -> VariantChecker:
         if self._checker is None:
-            from garage_lite.web.site.variants import VariantChecker
-
             self._checker = VariantChecker(self._context.clock)
         return self._checker
 

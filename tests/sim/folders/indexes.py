@@ -10,16 +10,14 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Collection, Iterator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.model.ordering import Order
 from tests.sim import index
 from tests.sim.folders.model import ADMIN, BUCKETS, MEMBERS, Model, Place
 from tests.sim.harness.cluster import SimNode
 from tests.sim.index import BIN, ENTRIES, ORDERS, SIZE, USAGE, Answer, Question
-
-if TYPE_CHECKING:
-    from tests.sim.folders.simulated import Simulated
+lazy from tests.sim.folders.simulated import Simulated
 
 EVERY_FILE: Final = "txt"
 WORDS: Final = ("a", "E", "1 txt", "a/", "b/2")

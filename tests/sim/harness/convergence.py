@@ -8,7 +8,7 @@ import asyncio
 import functools
 from collections import defaultdict
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.block.resync import entry_key
 from garage_lite.core.ids import PARTITIONS, VERSION_ID_BYTES, BlockHash, DataId, NodeId
@@ -31,9 +31,7 @@ from tests.core.table.recount import recount
 from tests.sim.harness.blocks import index_errors, single_files, wasted_space
 from tests.sim.harness.checkers import differing_rows, missing_blocks, orphan_blocks
 from tests.sim.harness.loop import fast_forward
-
-if TYPE_CHECKING:
-    from tests.sim.harness.simulation import Run
+lazy from tests.sim.harness.simulation import Run
 
 SETTLE_SECONDS: Final = 900.0
 """Long enough for a round of anti-entropy, and for delayed deletions to happen."""

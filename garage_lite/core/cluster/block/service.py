@@ -44,7 +44,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.block.format import StoredBlock, plain_size
 from garage_lite.core.block.resync import ARRIVAL_US, BlockStatus, Row, resync_rows
@@ -83,9 +83,7 @@ from garage_lite.core.net.rpc.session import IncomingStream, RpcReply, RpcReques
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import TimeSlice
-
-if TYPE_CHECKING:
-    from garage_lite.core.cluster.block.replica_batches import ReplicaBatches
+lazy from garage_lite.core.cluster.block.replica_batches import ReplicaBatches
 
 log = logging.getLogger(__name__)
 
@@ -199,8 +197,6 @@ class BlockService:
     def batches(self) -> ReplicaBatches:
         """The staged blocks. A single node never loads their module."""
         if self._batches is None:
-            from garage_lite.core.cluster.block.replica_batches import ReplicaBatches
-
             self._batches = ReplicaBatches(self._store, self._layout, self._announce_stored)
         return self._batches
 

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from operator import eq
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.disk.lsm.loop_reads import read_off_loop
 from garage_lite.core.disk.lsm.store import MetadataStore
@@ -25,9 +25,7 @@ from garage_lite.core.sync.digest import (
     shard_of,
     slot_of,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.core.sync.range_index import RangeIndex
+lazy from garage_lite.core.sync.range_index import RangeIndex
 
 ROWS_PER_YIELD: Final = 256
 """Number of rows hashed before yielding to the event loop: about 2 ms on a small board."""

@@ -32,6 +32,7 @@ from garage_lite.core.sync.batches import SyncRow, size_of, with_inline
 from garage_lite.core.sync.digest import SHARDS, SLOTS, Shard, ShardDigest, shard_of
 from garage_lite.core.table.metrics import TableMetrics
 from garage_lite.core.table.schema import View
+lazy from garage_lite.core.cluster.sync.range_search import answer
 
 DIGESTS: Final = "sync/digests"
 HASHES: Final = "sync/hashes"
@@ -123,8 +124,6 @@ class SyncService:
         raise InvalidArgument("a peer sent a malformed hashes request")
 
     async def _on_ranges(self, request: RpcRequest) -> list[Any]:
-        from garage_lite.core.cluster.sync.range_search import answer
-
         match request.payload:
             case [int() as version, group, partition, list() as bounds, list() as questions, *_]:
                 self._refuse_stale(request.peer, version)

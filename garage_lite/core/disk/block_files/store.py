@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.block.format import (
     LEAVES,
@@ -44,10 +44,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.ids import BlockHash
-
-if TYPE_CHECKING:
-    from garage_lite.core.disk.block_files.changes import FileChanges
-
+lazy from garage_lite.core.disk.block_files.changes import FileChanges
 
 _WITHOUT_FILES: Final = "directories without single files"
 _SAMPLE_FILES: Final = 256
@@ -68,8 +65,6 @@ class BlockFiles:
 
     @cached_property
     def changes(self) -> FileChanges:
-        from garage_lite.core.disk.block_files.changes import FileChanges
-
         return FileChanges(self._context, self.usage, self._is_stored)
 
     @property

@@ -12,6 +12,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+lazy from nacl.bindings import crypto_sign_seed_keypair
+
 from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
@@ -34,8 +36,6 @@ class NodeKey:
 
 def key_from_seed(seed: bytes) -> NodeKey:
     """Derive a key pair from a 32-byte seed."""
-    from nacl.bindings import crypto_sign_seed_keypair
-
     public, secret = crypto_sign_seed_keypair(seed)
     return NodeKey(NodeId(public), secret)
 

@@ -15,7 +15,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from copy import copy
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.cluster.table.settings_lease import SettingsLease
@@ -29,9 +29,7 @@ from garage_lite.core.model.host_names import Claim
 from garage_lite.core.model.rowkeys import Table, catalog_row, rest_of, table_of
 from garage_lite.core.model.settings import Setting
 from garage_lite.core.table.specs import SYNCED_TABLES, TableGroup
-
-if TYPE_CHECKING:
-    from garage_lite.core.model.access.identity import Identity
+lazy from garage_lite.core.model.access.identity import Identity
 
 
 class CatalogCache:
@@ -301,8 +299,6 @@ class CatalogCache:
         """
         if (found := self._identities.get(principal)) is not None:
             return found
-        from garage_lite.core.model.access.identity import Identity  # Most nodes never need it.
-
         key, account = self.key(principal), None
         if key is None or key.account:
             account = self.account(principal if key is None else key.account)

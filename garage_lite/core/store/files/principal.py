@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from garage_lite.core.model import authors
 from garage_lite.core.records import pack, stored, unpack
-
-if TYPE_CHECKING:
-    from garage_lite.core.store.share_links import ShareLink
+lazy from garage_lite.core.store.share_links import ShareLink
 
 
 @stored("address")

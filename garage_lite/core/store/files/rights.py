@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.ids import BucketId
@@ -43,9 +43,7 @@ from garage_lite.core.store.files.principal import Client, Kind, Principal
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import LINK_ACTIONS, LinkKind, ShareLink
 from garage_lite.core.text.coded import coded
-
-if TYPE_CHECKING:
-    from garage_lite.core.model.access.identity import Identity
+lazy from garage_lite.core.model.access.identity import Identity
 
 _OF_CLIENT: Final = {
     conditions.SOURCE_IP: "address",

@@ -10,13 +10,11 @@ objects use the key with the highest generation, and of two such keys the one wi
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.model.rowkeys import Table, after_prefix, catalog_row, rest_of
 from garage_lite.core.model.settings import Setting
-
-if TYPE_CHECKING:
-    from garage_lite.core.disk.lsm.doctor import ExaminedStore
+lazy from garage_lite.core.disk.lsm.doctor import ExaminedStore
 
 PREFIX: Final = "cluster-key."
 

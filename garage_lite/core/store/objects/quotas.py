@@ -35,6 +35,7 @@ from garage_lite.core.model.quotas import (
 from garage_lite.core.model.rowkeys import Table, catalog_row, counter_row
 from garage_lite.core.store.catalog.account_rows import account_row, created_buckets
 from garage_lite.core.store.objects.requests import Body
+lazy from garage_lite.core.model.access.identity import Identity
 
 WAIT_SECONDS: Final = 10.0
 """How long a write waits for others whose reservations are in its way. They may fail, or may be
@@ -379,7 +380,5 @@ class _MeteredBody:
 
 
 def _advice(account: Account, bucket: Bucket) -> str:
-    from garage_lite.core.model.access.identity import Identity  # Most nodes never need it.
-
     may = account.is_admin or Identity(None, account).may_empty_bin(bucket)
     return account_advice(bucket, may_empty_bin=may)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.core.cluster.table.version_changes import Versions
 from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
@@ -68,9 +68,9 @@ from garage_lite.core.store.objects.sse_s3 import begin_encryption, is_encrypted
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import decode_versions, newest_live_version
-
-if TYPE_CHECKING:
-    from garage_lite.core.store.objects.website_cache import WebsiteCache
+lazy from garage_lite.core.store.objects.one_block_cluster import ClusterPuts
+lazy from garage_lite.core.store.objects.one_block_local import put_locally
+lazy from garage_lite.core.store.objects.website_cache import WebsiteCache
 
 _Secret = tuple[Encryption, ContentKey] | None
 """The encryption parameters and the key of a new version, if it is encrypted."""
@@ -95,8 +95,6 @@ class Objects:
         if self._tables.single_node:
             return None
         if self.website_cache is None:
-            from garage_lite.core.store.objects.website_cache import WebsiteCache
-
             self.website_cache = WebsiteCache(self._storage)
         return self.website_cache
 
@@ -178,14 +176,10 @@ class Objects:
 
     @cached_property
     def _put_in_cluster(self) -> ShortPath:
-        from garage_lite.core.store.objects.one_block_cluster import ClusterPuts
-
         return ClusterPuts(self._storage).put
 
     @cached_property
     def _put_locally(self) -> ShortPath:
-        from garage_lite.core.store.objects.one_block_local import put_locally
-
         return put_locally
 
     def _begin(self, secret: _Secret) -> tuple[VersionId, Encryption | None, SseCipher | None]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from garage_lite.core.errors import CallerError
 from garage_lite.core.model.buckets import Bucket
@@ -14,9 +14,7 @@ from garage_lite.core.store.restore_plan import KeyPlan, PlanReader
 from garage_lite.core.store.undo_plan import Reach, Undo, UndoFacts, UndoPlan
 from garage_lite.core.store.versions.placing import Placer
 from garage_lite.core.store.versions.scan import START, page_after
-
-if TYPE_CHECKING:
-    from garage_lite.core.store.mass_changes import MassChanges
+lazy from garage_lite.core.store.mass_changes import MassChanges
 
 
 class UndoCheck(NamedTuple):

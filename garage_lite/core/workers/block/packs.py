@@ -26,6 +26,7 @@ from garage_lite.core.workers.runtime.runner import (
     WorkerProgress,
     WorkerState,
 )
+lazy from garage_lite.core.disk.pack.stale import remove_stale_packs
 
 POLL_SECONDS: Final = 5.0
 TRANQUILITY: Final = 2
@@ -117,8 +118,6 @@ class PackWorker:
             await compaction.update_open_packs()
             await asyncio.sleep(0)  # many packs in a row may be skipped without a step
         if blocks.packs.io.pins.is_cleanup_due and self._may_compact():
-            from garage_lite.core.disk.pack.stale import remove_stale_packs
-
             async for _ in remove_stale_packs(blocks):
                 yield
         if failure is not None:

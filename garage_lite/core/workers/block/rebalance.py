@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.block.pacing import Tranquilizer
 from garage_lite.core.block.resync import ResyncEntry, Row, lost_rows, resync_rows
@@ -26,9 +26,8 @@ from garage_lite.core.workers.runtime.runner import (
     WorkerState,
 )
 from garage_lite.core.workers.runtime.variables import SCRUB_TRANQUILITY, LiveVariables
-
-if TYPE_CHECKING:
-    from garage_lite.core.workers.block.emptying.service import EmptyingJobs
+lazy from garage_lite.core.workers.block.emptying.balance import Rebalance
+lazy from garage_lite.core.workers.block.emptying.service import EmptyingJobs
 
 log = logging.getLogger(__name__)
 
@@ -78,8 +77,6 @@ class RebalanceWorker:
     name = "Block rebalance worker"
 
     def __init__(self, store: BlockStore, variables: LiveVariables, jobs: EmptyingJobs) -> None:
-        from garage_lite.core.workers.block.emptying.balance import Rebalance
-
         self.run = Rebalance(store, jobs)
         self._clock = store.clock
         self._variables = variables

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
@@ -34,20 +34,28 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.files.browsing import Page
-    from garage_lite.services.backup.files.job import NodeFileRestore
-    from garage_lite.web.admin.api.backup import (
-        BackupBucket,
-        BackupListing,
-        BackupObject,
-        BackupRestore,
-        BrowseBackupRequest,
-        ListBackupRestoresParameters,
-        RestoreFromBackupRequest,
-    )
-    from garage_lite.web.admin.api.objects import CancelBucketRestoreRequest
+lazy from garage_lite.services.backup.files.browsing import (
+    Page,
+    list_buckets,
+    list_folder,
+    list_past,
+)
+lazy from garage_lite.services.backup.files.job import NodeFileRestore
+lazy from garage_lite.services.backup.files.request import FileRequest
+lazy from garage_lite.services.backup.generations import choose
+lazy from garage_lite.services.backup.left_out import left_out_of
+lazy from garage_lite.services.backup.opening.connect import open_repository
+lazy from garage_lite.services.export.source import ExportFailed
+lazy from garage_lite.web.admin.api.backup import (
+    BackupBucket,
+    BackupListing,
+    BackupObject,
+    BackupRestore,
+    BrowseBackupRequest,
+    ListBackupRestoresParameters,
+    RestoreFromBackupRequest,
+)
+lazy from garage_lite.web.admin.api.objects import CancelBucketRestoreRequest
 
 log = logging.getLogger(__name__)
 
@@ -63,8 +71,6 @@ async def continue_restores(context: AdminContext) -> None:
     jobs = await context.bucket_jobs.get()
     for report in [each for each in jobs.of(None, RESTORE_KIND) if each.can_continue]:
         await import_in_thread("files.job")
-        from garage_lite.services.backup.files.job import NodeFileRestore
-
         try:
             jobs.start(NodeFileRestore.continuing(backups, jobs.services, report))
         except (GarageLiteError, ValueError) as error:
@@ -110,12 +116,6 @@ async def _listing(
     start: bytes,
     history: bool,
 ) -> BackupListing:
-    from garage_lite.services.backup.files.browsing import list_buckets, list_folder, list_past
-    from garage_lite.services.backup.generations import choose
-    from garage_lite.services.backup.left_out import left_out_of
-    from garage_lite.services.backup.opening.connect import open_repository
-    from garage_lite.services.export.source import ExportFailed
-
     async def read() -> BackupListing:
         async with (
             backups.browsing(destination) as location,
@@ -191,9 +191,6 @@ async def _start(
         raise bad_request("That bucket holds a friend's backup. Choose another.")
     address = (await backups.location(destination)).address
     await import_in_thread("files.job")
-    from garage_lite.services.backup.files.job import NodeFileRestore
-    from garage_lite.services.backup.files.request import FileRequest
-
     folder = request.get("newFolder")
     options = bool(request.get("history")), bool(request.get("keepReplaced")), folder
     files = FileRequest(

@@ -3,7 +3,7 @@ passphrase or a secret key."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, cast
+from typing import Final, Literal, cast
 
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
@@ -27,25 +27,23 @@ from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.files.job import NodeFileRestore
-    from garage_lite.web.admin.api.backup import (
-        BackupDestination,
-        BackupDestinationCheck,
-        BackupDestinationLastGood,
-        BackupDestinationRestore,
-        BackupError,
-        BackupGenerations,
-        BackupProgress,
-        BackupSelection,
-        BackupStatus,
-        BackupVerification,
-        ChangeBackupPassphraseRequest,
-        ConfirmBackupPassphraseRequest,
-        ListBackupGenerationsParameters,
-        SetBackupScheduleRequest,
-    )
+lazy from garage_lite.services.backup.files.job import NodeFileRestore
+lazy from garage_lite.web.admin.api.backup import (
+    BackupDestination,
+    BackupDestinationCheck,
+    BackupDestinationLastGood,
+    BackupDestinationRestore,
+    BackupError,
+    BackupGenerations,
+    BackupProgress,
+    BackupSelection,
+    BackupStatus,
+    BackupVerification,
+    ChangeBackupPassphraseRequest,
+    ConfirmBackupPassphraseRequest,
+    ListBackupGenerationsParameters,
+    SetBackupScheduleRequest,
+)
 
 BACKUPS: Final[ServiceKey[BackupService]] = ServiceKey()
 RESTORE_KIND: Final = "backup restore"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.core.health.backups import (
     AWAY_SECONDS_MAX,
     INTERVAL_SECONDS_DEFAULT,
@@ -14,25 +12,27 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import (
-        BackupBucketSize,
-        BackupDestinationSpace,
-        BackupEstimate,
-        BackupNamedBucket,
-        BackupOldVersions,
-        GetBackupEstimateRequest,
-    )
+lazy from garage_lite.services.backup.left_out import (
+    BucketChanges,
+    buckets_json,
+    choose,
+    own_buckets,
+)
+lazy from garage_lite.services.backup.repository.retention import Retention
+lazy from garage_lite.services.backup.schedule.sizes import bucket_sizes, space_factor
+lazy from garage_lite.web.admin.api.backup import (
+    BackupBucketSize,
+    BackupDestinationSpace,
+    BackupEstimate,
+    BackupNamedBucket,
+    BackupOldVersions,
+    GetBackupEstimateRequest,
+)
 
 
 @reads(ops.GetBackupEstimate, post=Body.WHOLE)
 async def estimate(context: AdminContext, request: GetBackupEstimateRequest) -> BackupEstimate:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
-    from garage_lite.services.backup.left_out import BucketChanges, choose, own_buckets
-    from garage_lite.services.backup.repository.retention import Retention
-    from garage_lite.services.backup.schedule.sizes import bucket_sizes, space_factor
-
     address, changes = request.get("destination") or "", BucketChanges(request.get("leaveOut", ()))
     schedule = context.backups and context.backups.record.find(address)
     schedule = schedule or BackupSchedule("", INTERVAL_SECONDS_DEFAULT, 0, retention=Retention())
@@ -59,8 +59,6 @@ def named_buckets(context: AdminContext, ids: set[bytes]) -> list[BackupNamedBuc
     """Return the ids and present names of those of the buckets that still exist."""
     if not ids:
         return []
-    from garage_lite.services.backup.left_out import buckets_json, own_buckets
-
     found = own_buckets(each for each in context.catalog.buckets() if each.id in ids)
     return buckets_json({each.id: each.label for each in found})
 

@@ -19,7 +19,8 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy import sqlite3
 
 from blake3 import blake3
 
@@ -39,9 +40,6 @@ from garage_lite.core.table.specs import EMPTY_IS_REMOVED, SPECS, bloom_prefix_o
 from garage_lite.services.backup.contents import is_external
 from garage_lite.services.backup.repository.blobs import stored_form
 from garage_lite.services.backup.repository.tables import Row
-
-if TYPE_CHECKING:
-    import sqlite3
 
 _ROWS_PER_STEP: Final = 512
 _VALUE_BYTES_PER_STEP: Final = 512 * KIB

@@ -8,7 +8,7 @@ import functools
 import logging
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import InvalidArgument
@@ -50,9 +50,7 @@ from garage_lite.services.backup.repository.root import (
     encode_key_file,
     encode_root,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.backends.s3 import S3Backend
+lazy from garage_lite.services.backup.backends.s3 import S3Backend, open_s3
 
 __all__ = [
     "Claimant",
@@ -210,8 +208,6 @@ async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination
         elif location.address.startswith(FRIEND):
             raise InvalidArgument(f"{location.address} can only be reached through its node.")
         else:
-            from garage_lite.services.backup.backends.s3 import open_s3
-
             backend = s3 = await stack.enter_async_context(open_s3(location, host.clock))
         yield _Destination(host, location, backend, run, s3)
 

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.core.disk.lsm.salvage import ReadableRows
 from garage_lite.core.ports import Files
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository.tables import Row
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.readers.salvage import LostRows
+lazy from garage_lite.services.backup.readers.salvage import LostRows
 
 
 class ExtractedRows(ReadableRows):

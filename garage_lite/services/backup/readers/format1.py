@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.text.coded import coded
@@ -26,13 +26,13 @@ from garage_lite.services.backup.readers.damage import Damage, Meter, read_neede
 from garage_lite.services.backup.readers.interface import Needs, StoreFiller
 from garage_lite.services.backup.repository.backend import BackupDamaged, BackupFailed
 from garage_lite.services.backup.repository.root import Generation
-
-if TYPE_CHECKING:
-    from garage_lite.core.disk.lsm.store import MetadataStore
-    from garage_lite.core.disk.replica import Replica
-    from garage_lite.services.backup.readers.new_store import NewStore
-    from garage_lite.services.backup.readers.rows import GenerationRows
-    from garage_lite.services.backup.readers.survey import Survey
+lazy from garage_lite.core.disk.lsm.store import MetadataStore
+lazy from garage_lite.core.disk.replica import Replica
+lazy from garage_lite.services.backup.readers.extracted_rows import ExtractedRows
+lazy from garage_lite.services.backup.readers.new_store import NewStore
+lazy from garage_lite.services.backup.readers.rows import GenerationRows
+lazy from garage_lite.services.backup.readers.survey import Survey
+lazy from garage_lite.services.backup.sources.source import Metadata
 
 
 class Format1Reader:
@@ -83,8 +83,6 @@ class Format1Reader:
         """The runs that recorded no history did not check their rows, so that is done now."""
         if self._generation.problems or self._generation.history:
             return self._generation.problems
-        from garage_lite.services.backup.sources.source import Metadata
-
         host = self._repository.host
         async with threads(1) as (run, stack):
             directory = await self._extract(run, stack)
@@ -93,8 +91,6 @@ class Format1Reader:
     @contextlib.asynccontextmanager
     async def open_rows(self) -> AsyncIterator[GenerationRows]:
         await import_in_thread("readers.extracted_rows")
-        from garage_lite.services.backup.readers.extracted_rows import ExtractedRows
-
         files, settings = self._repository.host.files, await self.settings()
         async with threads(1) as (run, stack):
             directory = await self._extract(run, stack)
@@ -130,8 +126,6 @@ class Format1Reader:
 
     async def survey(self) -> Survey:
         """Only reading a piece shows whether it is there and intact."""
-        from garage_lite.services.backup.readers.survey import Survey
-
         return Survey(is_conclusive=False)
 
     def store_filler(self, target: NewStore, found: Survey) -> StoreFiller:

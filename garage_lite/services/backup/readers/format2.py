@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from garage_lite.services.backup.contents import REFERRING_TABLES
 from garage_lite.services.backup.host import import_in_thread
@@ -20,11 +20,11 @@ from garage_lite.services.backup.repository.pack import PACKS
 from garage_lite.services.backup.repository.root import Generation
 from garage_lite.services.backup.repository.scratch import open_scratch
 from garage_lite.services.backup.repository.tables import Tables, read_manifest, read_tables
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.readers.new_store import NewStore
-    from garage_lite.services.backup.readers.rows import GenerationRows
-    from garage_lite.services.backup.readers.survey import Survey
+lazy from garage_lite.services.backup.readers.copied_rows import CopiedRows
+lazy from garage_lite.services.backup.readers.new_store import NewStore
+lazy from garage_lite.services.backup.readers.rebuilding import RebuiltStore
+lazy from garage_lite.services.backup.readers.rows import GenerationRows
+lazy from garage_lite.services.backup.readers.survey import Survey, survey
 
 
 class Format2Reader:
@@ -93,8 +93,6 @@ class Format2Reader:
     @contextlib.asynccontextmanager
     async def open_rows(self) -> AsyncIterator[GenerationRows]:
         await import_in_thread("readers.copied_rows")
-        from garage_lite.services.backup.readers.copied_rows import CopiedRows
-
         manifest = await read_manifest(self._blobs, self._generation.manifest)
         async with open_scratch() as scratch:
             rows = CopiedRows(scratch, self._blobs, manifest)
@@ -102,11 +100,7 @@ class Format2Reader:
             yield rows
 
     async def survey(self) -> Survey:
-        from garage_lite.services.backup.readers.survey import survey
-
         return await survey(self._blobs, self._generation)
 
     def store_filler(self, target: NewStore, found: Survey) -> StoreFiller:
-        from garage_lite.services.backup.readers.rebuilding import RebuiltStore
-
         return RebuiltStore(self._repository, self._generation, target, found)

@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from garage_lite.services.backup.repository.tables import Chunk, Tables
-
-if TYPE_CHECKING:
-    from garage_lite.core.disk.lsm.store import MetadataStore
-    from garage_lite.core.disk.replica import Replica
-    from garage_lite.services.backup.readers.damage import Damage, Meter
-    from garage_lite.services.backup.readers.new_store import NewStore
-    from garage_lite.services.backup.readers.rows import GenerationRows
-    from garage_lite.services.backup.readers.survey import Survey
+lazy from garage_lite.core.disk.lsm.store import MetadataStore
+lazy from garage_lite.core.disk.replica import Replica
+lazy from garage_lite.services.backup.readers.damage import Damage, Meter
+lazy from garage_lite.services.backup.readers.new_store import NewStore
+lazy from garage_lite.services.backup.readers.rows import GenerationRows
+lazy from garage_lite.services.backup.readers.survey import Survey
 
 
 class Needs(NamedTuple):

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from garage_lite.services.export.offline import Rows
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.readers.salvage import LostRows
-    from garage_lite.services.backup.repository.tables import Row
+lazy from garage_lite.services.backup.readers.salvage import LostRows
+lazy from garage_lite.services.backup.repository.tables import Row
 
 
 class GenerationRows(Rows, Protocol):

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from blake3 import blake3
 
@@ -22,10 +22,8 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import load_node_key
 from garage_lite.services.backup.errors import BackupFailed
 from garage_lite.services.backup.host import Host
-
-if TYPE_CHECKING:
-    from garage_lite.config import Config
-    from garage_lite.node import Node
+lazy from garage_lite.config import Config
+lazy from garage_lite.node import Node
 
 log = logging.getLogger(__name__)
 

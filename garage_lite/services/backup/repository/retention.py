@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import BackupRetention
+lazy from garage_lite.web.admin.api.backup import BackupRetention
 
 COUNT_MAX: Final = 400
 """The greatest value of each of a policy's numbers."""

@@ -12,18 +12,15 @@ from __future__ import annotations
 import contextlib
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy import sqlite3
 
 from garage_lite.core import optional
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, BACKUP_SQLITE_BYTES, KIB
 from garage_lite.services.backup.host import InThread, threads
 from garage_lite.services.backup.repository.backend import BackupFailed
-
-if TYPE_CHECKING:
-    import sqlite3
-
-    from garage_lite.core.disk.monitor import Disk
+lazy from garage_lite.core.disk.monitor import Disk
 
 _BATCH_ROWS: Final = 512
 _BUSY_SECONDS: Final = 600.0

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.disk.monitor import Disk, Disks
@@ -42,11 +42,9 @@ from garage_lite.services.backup.location import FolderDisk, Location, normal_ad
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY, Backend
 from garage_lite.services.backup.repository.caches import node_caches
 from garage_lite.services.backup.secret_file import SecretFile, Secrets
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.repository.readers import Readers
-    from garage_lite.services.backup.schedule.scheduled import Destination
-    from garage_lite.services.transfer.mirror.bandwidth import Limit
+lazy from garage_lite.services.backup.repository.readers import Readers
+lazy from garage_lite.services.backup.schedule.scheduled import Destination
+lazy from garage_lite.services.transfer.mirror.bandwidth import Limit
 
 log = logging.getLogger(__name__)
 
@@ -135,8 +133,6 @@ class Destinations:
     # --- reaching a destination
 
     def readers(self, address: str) -> Readers:
-        from garage_lite.services.backup.repository.readers import Readers
-
         found = self._readers.get(address) or Readers(address)
         if self.record.find(address) is not None:
             self._readers[address] = found
@@ -184,8 +180,6 @@ class Destinations:
 
     async def open(self, location: Location) -> Destination:
         await import_in_thread("schedule.scheduled")
-        from garage_lite.services.backup.schedule.scheduled import Destination
-
         return Destination(self.host, self.node, location)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.cluster.block.backups import Keep, Names
 from garage_lite.core.health.backups import Progress
@@ -20,11 +20,11 @@ from garage_lite.services.backup.host import import_in_thread
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.schedule.destinations import Destinations
 from garage_lite.services.backup.schedule.priorities import Claim, Kind, Obstacle, plan
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.schedule.jobs import OpenSource, Report
-    from garage_lite.services.backup.schedule.runner import Runner
-    from garage_lite.services.backup.time_left import Meter
+lazy from garage_lite.services.backup.repository.traffic import observing
+lazy from garage_lite.services.backup.restore.healing import read_blocks
+lazy from garage_lite.services.backup.schedule.jobs import OpenSource, Report
+lazy from garage_lite.services.backup.schedule.runner import Runner
+lazy from garage_lite.services.backup.time_left import Meter
 
 BUSY_SECONDS: Final = 5.0
 """How long a command waits for a place."""
@@ -49,8 +49,6 @@ class Dispatcher:
     def runner(self, address: str) -> Runner:
         """Return the runner of a scheduled destination. Raises InvalidArgument."""
         if address not in self._runners:
-            from garage_lite.services.backup.schedule.runner import Runner
-
             schedule = self._known.scheduled(address)
             self._runners[address] = Runner(self._known, schedule, self._source, self.dispatch)
         return self._runners[address]
@@ -152,9 +150,6 @@ class Dispatcher:
     @contextlib.asynccontextmanager
     async def restoring(self, address: str) -> AsyncIterator[Report]:
         """Be active as a restore, and provide the function that takes its progress."""
-        from garage_lite.services.backup.repository.traffic import observing
-        from garage_lite.services.backup.time_left import Meter
-
         async with self.claiming(Kind.RESTORE, address) as claim:
             meter = self._restores[claim] = Meter(Progress("restore"))
 
@@ -196,8 +191,6 @@ class Dispatcher:
     async def _read_blocks(self, address: str, names: Names, keep: Keep) -> None:
         """Serve the repair of this node or another one. See `Reader`."""
         await import_in_thread("restore.healing")
-        from garage_lite.services.backup.restore.healing import read_blocks
-
         location = await self._known.location(address)
         async with self.claiming(Kind.HEALING, address):
             await read_blocks(self._known.host, location, names, keep)

@@ -9,7 +9,6 @@ import logging
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import TYPE_CHECKING
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import (
@@ -23,12 +22,11 @@ from garage_lite.core.health.backups import (
 from garage_lite.core.text.coded import code_of, shortened, with_code
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.schedule.destinations import MESSAGE_CHARS_MAX, Destinations
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.check.repair import VerifyLater
-    from garage_lite.services.backup.repository.root import Root
-    from garage_lite.services.backup.schedule.scheduled import Destination
-    from garage_lite.services.backup.sources.source import BackupSource
+lazy from garage_lite.services.backup.check.repair import VerifyLater
+lazy from garage_lite.services.backup.repository.root import Root
+lazy from garage_lite.services.backup.schedule.rotation import with_disk
+lazy from garage_lite.services.backup.schedule.scheduled import Destination
+lazy from garage_lite.services.backup.sources.source import BackupSource
 
 log = logging.getLogger(__name__)
 
@@ -131,8 +129,6 @@ async def follow_command(known: Destinations, address: str) -> None:
 
 def with_root(address: str, root: Root, record: BackupRecord) -> BackupRecord:
     """Record what a destination keeps, unless the owner has chosen something else meanwhile."""
-    from garage_lite.services.backup.schedule.rotation import with_disk
-
     if root.generations:
         record = with_disk(address, root, root.generations[0].summary.made_ms, record)
     record = _without_expired(address, root, record)

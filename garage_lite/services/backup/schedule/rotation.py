@@ -7,15 +7,13 @@ keeps its own time in `BackupSchedule.disks`, and its own passphrase in the secr
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.backups import BackupRecord, BackupSchedule, PassphraseRequired
 from garage_lite.services.backup.location import Location, disk_key
 from garage_lite.services.backup.schedule.destinations import Destinations
-
-if TYPE_CHECKING:
-    from garage_lite.services.backup.repository.root import Root
+lazy from garage_lite.services.backup.repository.root import Root
 
 log = logging.getLogger(__name__)
 

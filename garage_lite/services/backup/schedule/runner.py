@@ -36,6 +36,7 @@ from garage_lite.services.backup.schedule import jobs
 from garage_lite.services.backup.schedule.destinations import MESSAGE_CHARS_MAX, Destinations
 from garage_lite.services.backup.schedule.priorities import Claim, Kind, Obstacle, obstacle_of
 from garage_lite.services.backup.time_left import Meter, amount_text
+lazy from garage_lite.services.backup.schedule.rotation import Rotation
 
 log = logging.getLogger(__name__)
 
@@ -74,8 +75,6 @@ class Runner:
         changed: Callable[[], None],
     ) -> None:
         """`changed` is called when another job may have become able to start."""
-        from garage_lite.services.backup.schedule.rotation import Rotation
-
         self._known, self._source, self._changed = known, source, changed
         self.address = schedule.address
         self.active: Claim | None = None

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.errors import DiskNotResponding, InvalidArgument
@@ -63,9 +63,8 @@ from garage_lite.services.backup.sources.mounts import remember_mount, remember_
 from garage_lite.services.backup.sources.running import metadata_disk, node_claimant
 from garage_lite.services.backup.sources.source import BackupSource
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import BackupGenerations
+lazy from garage_lite.services.backup.backends.versioning import expire_old_versions
+lazy from garage_lite.web.admin.api.backup import BackupGenerations
 
 log = logging.getLogger(__name__)
 
@@ -149,8 +148,6 @@ def retention_fields(
 async def old_versions(host: Host, location: Location) -> OldVersions | None:
     if not location.address.startswith("http"):
         return None
-    from garage_lite.services.backup.backends.versioning import expire_old_versions
-
     return await expire_old_versions(location, host.clock)
 
 

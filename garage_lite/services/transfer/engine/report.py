@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.records import stored
 from garage_lite.core.text.coded import shortened
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.imports import TransferCounts
+lazy from garage_lite.web.admin.api.imports import TransferCounts
 
 FAILURES_MAX: Final = 100
 NOTES_MAX: Final = 100

@@ -5,7 +5,7 @@ console can't name a path, but only a USB disk that the box does not use."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
@@ -18,25 +18,29 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.privileged.client import PrivilegedClient
-    from garage_lite.services.transfer.importing.record import ImportRecord, SourceAccess
-    from garage_lite.services.transfer.importing.service import Imports
-    from garage_lite.web.admin.api.imports import (
-        CancelImportRequest,
-        GetImportParameters,
-        ImportDisk,
-        ImportReport,
-        ImportSettingNote,
-        ImportSummary,
-        ListImportDisksResponse,
-        ListImportSourceBucketsRequest,
-        ListImportSourceBucketsResponse,
-        StartFolderImportRequest,
-        StartImportRequest,
-        StartSetAsideImportRequest,
-    )
+lazy from garage_lite.privileged.client import PrivilegedClient
+lazy from garage_lite.services.transfer.importing.record import (
+    LEFT_DELETED,
+    FolderAccess,
+    ImportOptions,
+    ImportRecord,
+    SourceAccess,
+)
+lazy from garage_lite.services.transfer.importing.service import Imports
+lazy from garage_lite.web.admin.api.imports import (
+    CancelImportRequest,
+    GetImportParameters,
+    ImportDisk,
+    ImportReport,
+    ImportSettingNote,
+    ImportSummary,
+    ListImportDisksResponse,
+    ListImportSourceBucketsRequest,
+    ListImportSourceBucketsResponse,
+    StartFolderImportRequest,
+    StartImportRequest,
+    StartSetAsideImportRequest,
+)
 
 IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
 PRIVILEGED: Final[ServiceKey[PrivilegedClient]] = ServiceKey()
@@ -53,8 +57,6 @@ async def list_source_buckets(
 
 @changes(ops.StartImport, password=False, refresh=False)
 async def start_import(context: AdminContext, request: StartImportRequest) -> ImportReport:
-    from garage_lite.services.transfer.importing.record import ImportOptions
-
     access, buckets = _access(request), request.get("buckets") or []
     options = ImportOptions(
         versions=bool(request.get("versions")),
@@ -75,8 +77,6 @@ async def list_import_disks(context: AdminContext, request: None) -> ListImportD
 async def start_folder_import(
     context: AdminContext, request: StartFolderImportRequest
 ) -> ImportReport:
-    from garage_lite.services.transfer.importing.record import FolderAccess, ImportOptions
-
     if reader := request.get("reader"):
         name, access = reader["name"], FolderAccess(reader["origin"], secret=reader["secret"])
     else:
@@ -145,8 +145,6 @@ async def cancel_import(context: AdminContext, request: CancelImportRequest) -> 
 
 
 def _access(request: ListImportSourceBucketsRequest) -> SourceAccess:
-    from garage_lite.services.transfer.importing.record import SourceAccess
-
     return SourceAccess(
         url=trim(request["url"]),
         access_key_id=trim(request["accessKeyId"]),
@@ -237,8 +235,6 @@ def _advice(record: ImportRecord) -> str | None:
 
 
 def _set_aside_advice(record: ImportRecord) -> str:
-    from garage_lite.services.transfer.importing.record import LEFT_DELETED
-
     has_left_some = any(code_of(note.message) == LEFT_DELETED for note in record.report.notes)
     if has_left_some or not record.is_complete:
         return coded(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 from urllib.parse import unquote
 
 from garage_lite.core.errors import NoSuchBucket
@@ -15,13 +15,13 @@ from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.core.workers.runtime.lazy import Lazy
-    from garage_lite.services.transfer.engine.report import KeyMessage
-    from garage_lite.services.transfer.mirror.record import Run
-    from garage_lite.services.transfer.mirror.service import Mirror, Mirrors
-    from garage_lite.web.admin.api import mirrors as api
+lazy from garage_lite.core.workers.runtime.lazy import Lazy
+lazy from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
+lazy from garage_lite.services.transfer.engine.report import KeyMessage
+lazy from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
+lazy from garage_lite.services.transfer.mirror.record import Run, Settings
+lazy from garage_lite.services.transfer.mirror.service import Mirror, Mirrors
+lazy from garage_lite.web.admin.api import mirrors as api
 
 MIRRORS: Final[ServiceKey[Lazy[Mirrors]]] = ServiceKey()
 
@@ -32,8 +32,6 @@ def _given(values: dict[str, Any]) -> dict[str, Any]:
 
 def _options(request: api.MirrorOptions) -> dict[str, Any]:
     """Read the settings that can be changed later."""
-    from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
-
     bandwidth = request.get("bandwidth")
     return _given(
         {
@@ -82,9 +80,6 @@ async def list_mirrors(context: AdminContext, request: None) -> api.MirrorList:
 @changes(ops.CreateMirror, password=False)
 async def create_mirror(context: AdminContext, request: api.CreateMirrorRequest) -> api.Mirror:
     mirrors = await context.services.require(MIRRORS).get()
-    from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
-    from garage_lite.services.transfer.mirror.record import Settings
-
     bucket_id, name = request["bucketId"].lower(), request.get("name")
     url, path = split_url(request["url"])
     options, endpoint = _options(request), _endpoint_options(request)

@@ -5,7 +5,7 @@ checks each request against them, and tests/support/openapi.py generates static/
 them and their docstrings. Types have the names that they have in Garage's document. The description
 of anything that Garage lacks starts with "Garage Lite".
 
-Other modules import the types only under `TYPE_CHECKING`, so an idle node holds none of them.
+Other modules import the types only with `lazy`, so an idle node holds none of them.
 
     ops       every operation, with the types of its request and its response
     common    the types and annotations that the other modules share

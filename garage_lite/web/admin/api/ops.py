@@ -7,36 +7,32 @@ heading above it. Generated clients are grouped by tag, so a released operation 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.web.admin.api import NodeOperation, Operation
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api import (
-        accounts,
-        alerts,
-        backup,
-        bucket_settings,
-        buckets,
-        certificates,
-        cluster,
-        cluster_keys,
-        common,
-        disks,
-        dynamic_dns,
-        friends,
-        health,
-        imports,
-        keys,
-        layout,
-        membership,
-        mirrors,
-        node,
-        notifications,
-        objects,
-        tokens,
-        updates,
-    )
+lazy from garage_lite.web.admin.api import (
+    accounts,
+    alerts,
+    backup,
+    bucket_settings,
+    buckets,
+    certificates,
+    cluster,
+    cluster_keys,
+    common,
+    disks,
+    dynamic_dns,
+    friends,
+    health,
+    imports,
+    keys,
+    layout,
+    membership,
+    mirrors,
+    node,
+    notifications,
+    objects,
+    tokens,
+    updates,
+)
 
 # --- Access key
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
@@ -27,22 +27,21 @@ from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Authorize, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.accounts import (
-        AccountGrant,
-        AccountInfo,
-        AllowBucketAccountRequest,
-        CreateAccountRequest,
-        DeleteAccountRequest,
-        DenyBucketAccountRequest,
-        EndAccountLoginsRequest,
-        GetAccountInfoParameters,
-        PrivateSpace,
-        ResetAccountRequest,
-        SetAccountAdministratorRequest,
-        UpdateAccountRequest,
-    )
+lazy from garage_lite.core.store.files.folder_names import FolderNames, checked_text
+lazy from garage_lite.web.admin.api.accounts import (
+    AccountGrant,
+    AccountInfo,
+    AllowBucketAccountRequest,
+    CreateAccountRequest,
+    DeleteAccountRequest,
+    DenyBucketAccountRequest,
+    EndAccountLoginsRequest,
+    GetAccountInfoParameters,
+    PrivateSpace,
+    ResetAccountRequest,
+    SetAccountAdministratorRequest,
+    UpdateAccountRequest,
+)
 
 CONSOLE_URL: Final[ServiceKey[Callable[[], str | None]]] = ServiceKey()
 """Returns the console's address on the local network, if it has one. It may block."""
@@ -189,8 +188,6 @@ async def _grant(
     lists: bool,
 ) -> tuple[Account, BucketId, str, Level]:
     """The folder is looked up among the account's grants, and if `lists`, in the bucket."""
-    from garage_lite.core.store.files.folder_names import FolderNames, checked_text
-
     bucket = existing_bucket(context, request["bucketId"])
     text, level = request.get("folder") or "", request.get("access")
     if level not in (None, Level.READ, Level.WRITE, Level.OWNER):

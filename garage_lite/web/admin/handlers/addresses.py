@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
 
 from garage_lite.core.text.normalize import trim
@@ -13,9 +13,7 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import changes, reads
 from garage_lite.web.site.host import ascii_name
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import PublicAddresses, SetPublicEndpointRequest
+lazy from garage_lite.web.admin.api.cluster import PublicAddresses, SetPublicEndpointRequest
 
 PROXY_SETTING: Final = "public-endpoint"
 _VPN_SETTING: Final = "public-endpoint-vpn"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.block.refcount import Reference, block_refs_prefix, references
 from garage_lite.core.errors import (
@@ -27,18 +27,16 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.node import (
-        BlockError,
-        BlockVersion,
-        LocalGetBlockInfoRequest,
-        LocalGetBlockInfoResponse,
-        LocalListBlockErrorsResponse,
-        LocalPurgeBlocksResponse,
-        LocalRetryBlockResyncRequest,
-        LocalRetryBlockResyncResponse,
-    )
+lazy from garage_lite.web.admin.api.node import (
+    BlockError,
+    BlockVersion,
+    LocalGetBlockInfoRequest,
+    LocalGetBlockInfoResponse,
+    LocalListBlockErrorsResponse,
+    LocalPurgeBlocksResponse,
+    LocalRetryBlockResyncRequest,
+    LocalRetryBlockResyncResponse,
+)
 
 _RETRIES_MAX: Final = 10_000
 """Maximum number of blocks in one RetryBlockResync request."""

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.core.model.access.settings import Block, Ownership, has_object_acls
 from garage_lite.core.store.bucket_settings import OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from garage_lite.core.store.share_links import ShareLinks
@@ -11,16 +9,14 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import (
-        BucketAccessSwitchRequest,
-        DeleteBucketPolicyRequest,
-        GetBucketPolicyParameters,
-        GetBucketPolicyResponse,
-        SetBucketPolicyRequest,
-    )
-    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+lazy from garage_lite.web.admin.api.bucket_settings import (
+    BucketAccessSwitchRequest,
+    DeleteBucketPolicyRequest,
+    GetBucketPolicyParameters,
+    GetBucketPolicyResponse,
+    SetBucketPolicyRequest,
+)
+lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 
 @reads(ops.GetBucketPolicy)

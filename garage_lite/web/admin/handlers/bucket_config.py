@@ -8,7 +8,7 @@ raise AdminError. All of `protection_json` is a Garage Lite extension.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.cluster.agreed_time import AgreedTime
 from garage_lite.core.errors import CallerError
@@ -45,20 +45,18 @@ from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.s3.documents import cors, lifecycle
 from garage_lite.web.s3.protocol.config_xml import tree_element
 from garage_lite.web.s3.protocol.errors import S3Error
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.buckets import (
-        BucketProtection,
-        BucketSettings,
-        FormerVaultPeriod,
-        PolicyKey,
-        PresetKey,
-        UpdateBucketRequestBody,
-        UpdateBucketWebsiteAccess,
-        WebsiteRedirect,
-        WebsiteRedirectAll,
-        WebsiteRoutingRule,
-    )
+lazy from garage_lite.web.admin.api.buckets import (
+    BucketProtection,
+    BucketSettings,
+    FormerVaultPeriod,
+    PolicyKey,
+    PresetKey,
+    UpdateBucketRequestBody,
+    UpdateBucketWebsiteAccess,
+    WebsiteRedirect,
+    WebsiteRedirectAll,
+    WebsiteRoutingRule,
+)
 
 UPDATED_MEMBERS: Final = {
     setting: "websiteAccess" if setting is WEBSITE else setting.json_name

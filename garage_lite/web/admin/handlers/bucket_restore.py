@@ -4,7 +4,7 @@ belongs to the node that received the request."""
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.authors import is_access_key
@@ -25,23 +25,21 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.objects import (
-        BucketJobStatus,
-        BucketPurge,
-        BucketPurgeWriter,
-        BucketRestore,
-        BucketRestoreTally,
-        CancelBucketRestoreRequest,
-        ListBucketPurgesParameters,
-        ListBucketRestoresParameters,
-        PurgeBucketWritesRequest,
-        RestoreBucketRequest,
-        RestoreDetails,
-        UndoDay,
-        UndoOptions,
-    )
+lazy from garage_lite.web.admin.api.objects import (
+    BucketJobStatus,
+    BucketPurge,
+    BucketPurgeWriter,
+    BucketRestore,
+    BucketRestoreTally,
+    CancelBucketRestoreRequest,
+    ListBucketPurgesParameters,
+    ListBucketRestoresParameters,
+    PurgeBucketWritesRequest,
+    RestoreBucketRequest,
+    RestoreDetails,
+    UndoDay,
+    UndoOptions,
+)
 
 
 def _audit_variant(fields: Mapping[str, Any]) -> str | None:

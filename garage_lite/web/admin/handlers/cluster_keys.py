@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.wire.pairing.recovery_kit import unseal
@@ -12,14 +11,12 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster_keys import (
-        ClusterKeys,
-        GiveUpClusterKeyRequest,
-        ImportClusterKeysRequest,
-        MarkClusterKeysSavedRequest,
-    )
+lazy from garage_lite.web.admin.api.cluster_keys import (
+    ClusterKeys,
+    GiveUpClusterKeyRequest,
+    ImportClusterKeysRequest,
+    MarkClusterKeysSavedRequest,
+)
 
 
 @reads(ops.ListClusterKeys)

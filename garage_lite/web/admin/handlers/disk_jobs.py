@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.text.coded import CodedText, coded
 from garage_lite.web.admin.api import ops
@@ -12,16 +10,14 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.core.workers.block.emptying.service import EmptyingStatus
-    from garage_lite.web.admin.api.disks import (
-        DiskJob,
-        LocalCancelDiskJobRequest,
-        LocalCancelDiskJobResponse,
-        LocalGetDiskJobsResponse,
-        LocalRemoveDiskRequest,
-    )
+lazy from garage_lite.core.workers.block.emptying.service import EmptyingStatus
+lazy from garage_lite.web.admin.api.disks import (
+    DiskJob,
+    LocalCancelDiskJobRequest,
+    LocalCancelDiskJobResponse,
+    LocalGetDiskJobsResponse,
+    LocalRemoveDiskRequest,
+)
 
 
 @changes(ops.RemoveDisk, password=True, refresh=False)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from garage_lite.core.disk.fs.mounts import is_card_beside_unused_disk
 from garage_lite.core.disk.monitor import Disk
@@ -25,15 +24,13 @@ from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES, AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import (
-        LocalAcknowledgeDiskRequest,
-        LocalAcknowledgeDiskResponse,
-        LocalListDisksResponse,
-        LocalListDisksResponseDisksInner,
-        LocalListDisksResponseDisksInnerSmartInner,
-    )
+lazy from garage_lite.web.admin.api.disks import (
+    LocalAcknowledgeDiskRequest,
+    LocalAcknowledgeDiskResponse,
+    LocalListDisksResponse,
+    LocalListDisksResponseDisksInner,
+    LocalListDisksResponseDisksInnerSmartInner,
+)
 
 
 @finds(ConditionKind("files_on_card", "move_from_card"))

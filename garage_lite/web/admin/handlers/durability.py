@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from garage_lite.core.health import file_systems
 from garage_lite.core.layout.durability import durability, places_of
@@ -12,11 +11,9 @@ from garage_lite.core.layout.links import Links
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import spelling_variants
 from garage_lite.web.i18n import english, translate
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import FileSystemWarning
-    from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
-    from garage_lite.web.admin.protocol.context import AdminContext
+lazy from garage_lite.web.admin.api.health import FileSystemWarning
+lazy from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
+lazy from garage_lite.web.admin.protocol.context import AdminContext
 
 
 def links_of(context: AdminContext, version: LayoutVersion) -> Links:

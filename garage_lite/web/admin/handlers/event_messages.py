@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.text.coded import pack_codes
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.i18n import texts, translate
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import ClusterEvent, ConditionDetail
+lazy from garage_lite.web.admin.api.health import ClusterEvent, ConditionDetail
 
 _TEST: Final = "alert.test"
 

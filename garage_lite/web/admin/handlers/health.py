@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
@@ -33,22 +33,21 @@ from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import (
-        ClusterNotice,
-        ClusterSafety,
-        ClusterTrouble,
-        GetClusterHealthResponse,
-        ListClusterEventsResponse,
-        ListClusterTroublesResponse,
-        LocalAcknowledgeUndervoltageResponse,
-        PreviewLostNodeRemovalResponse,
-        ProblemParameters,
-        RemoveLostNodesRequest,
-        TroubleAction,
-        TroubleCall,
-    )
+lazy from garage_lite.web.admin.api.health import (
+    ClusterNotice,
+    ClusterSafety,
+    ClusterTrouble,
+    GetClusterHealthResponse,
+    ListClusterEventsResponse,
+    ListClusterTroublesResponse,
+    LocalAcknowledgeUndervoltageResponse,
+    PreviewLostNodeRemovalResponse,
+    ProblemParameters,
+    RemoveLostNodesRequest,
+    TroubleAction,
+    TroubleCall,
+)
+lazy from garage_lite.web.admin.handlers.lost_nodes import preview, remove
 
 EVENTS_SHOWN_MAX: Final = 500
 _PROBE_US: Final = 1_000_000
@@ -171,15 +170,11 @@ async def list_problems(
 async def preview_lost_node_removal(
     context: AdminContext, request: None
 ) -> PreviewLostNodeRemovalResponse:
-    from garage_lite.web.admin.handlers.lost_nodes import preview
-
     return await preview(context)
 
 
 @changes(ops.RemoveLostNodes, password=True, refresh=False)
 async def remove_lost_nodes(context: AdminContext, request: RemoveLostNodesRequest) -> None:
-    from garage_lite.web.admin.handlers.lost_nodes import remove
-
     await remove(context, request)
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.disk.fs.mounts import storage_of
 from garage_lite.core.health import file_systems
@@ -44,9 +44,7 @@ from garage_lite.web.admin.handlers.health_probes import display_name, observe
 from garage_lite.web.admin.handlers.old_nodes import too_old_ids
 from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES, AdminContext
 from garage_lite.web.admin.protocol.operation import reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import FileSystemWarning, LocalGetNodeHealthResponse
+lazy from garage_lite.web.admin.api.health import FileSystemWarning, LocalGetNodeHealthResponse
 
 REPORT_SECONDS: Final = 3.0
 """How long a connected node has to report."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.web.admin.api import ops
@@ -13,9 +12,7 @@ from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import reads
 from garage_lite.web.http.origin import UNKNOWN_ADDRESS
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.keys import GetKeyLastUseParameters, KeyLastUse, KeyUse
+lazy from garage_lite.web.admin.api.keys import GetKeyLastUseParameters, KeyLastUse, KeyUse
 
 
 @reads(ops.GetKeyLastUse, refresh=False, members=MemberRule(Scope.KEY, ("id",)))

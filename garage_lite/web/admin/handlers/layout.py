@@ -5,7 +5,6 @@ format.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
 
 from garage_lite.core.cluster.layout.state import ZoneRedundancy
 from garage_lite.core.errors import NotAllowedHere
@@ -27,31 +26,29 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import NodeAssignedRole
-    from garage_lite.web.admin.api.common import GetClusterLayoutParameters
-    from garage_lite.web.admin.api.layout import (
-        ApplyClusterLayoutRequest,
-        ApplyClusterLayoutResponse,
-        ClusterLayoutSkipDeadNodesRequest,
-        ClusterLayoutSkipDeadNodesResponse,
-        ClusterLayoutVersion,
-        ComputationStat,
-        GetClusterLayoutHistoryResponse,
-        GetClusterLayoutResponse,
-        LayoutNodeRole,
-        LayoutParameters,
-        NodeRoleChangeRequest,
-        NodeRoleChangeResponse,
-        NodeUpdateTrackers,
-        PreviewClusterLayoutChangesParameters,
-        PreviewClusterLayoutChangesResponse,
-        RevertClusterLayoutResponse,
-        UpdateClusterLayoutRequest,
-        UpdateClusterLayoutResponse,
-        UpdateLayoutParameters,
-    )
+lazy from garage_lite.web.admin.api.cluster import NodeAssignedRole
+lazy from garage_lite.web.admin.api.common import GetClusterLayoutParameters
+lazy from garage_lite.web.admin.api.layout import (
+    ApplyClusterLayoutRequest,
+    ApplyClusterLayoutResponse,
+    ClusterLayoutSkipDeadNodesRequest,
+    ClusterLayoutSkipDeadNodesResponse,
+    ClusterLayoutVersion,
+    ComputationStat,
+    GetClusterLayoutHistoryResponse,
+    GetClusterLayoutResponse,
+    LayoutNodeRole,
+    LayoutParameters,
+    NodeRoleChangeRequest,
+    NodeRoleChangeResponse,
+    NodeUpdateTrackers,
+    PreviewClusterLayoutChangesParameters,
+    PreviewClusterLayoutChangesResponse,
+    RevertClusterLayoutResponse,
+    UpdateClusterLayoutRequest,
+    UpdateClusterLayoutResponse,
+    UpdateLayoutParameters,
+)
 
 log = logging.getLogger(__name__)
 

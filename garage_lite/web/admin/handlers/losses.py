@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.health.conditions import loss_condition
@@ -13,13 +13,11 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import (
-        LocalAcceptLossesRequest,
-        LocalAcceptLossesResponse,
-        LocalListLossesResponse,
-    )
+lazy from garage_lite.web.admin.api.health import (
+    LocalAcceptLossesRequest,
+    LocalAcceptLossesResponse,
+    LocalListLossesResponse,
+)
 
 _KINDS: Final = {kind.value: kind for kind in LossKind}
 

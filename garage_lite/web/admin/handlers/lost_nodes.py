@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from garage_lite.core.cluster.layout.state import TARGET_REPLICATION_FACTOR
 from garage_lite.core.errors import GarageLiteError
@@ -32,15 +32,13 @@ from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import (
-        IncompleteReason,
-        LocalGetNodeHealthResponse,
-        NamedNode,
-        PreviewLostNodeRemovalResponse,
-        RemoveLostNodesRequest,
-    )
+lazy from garage_lite.web.admin.api.health import (
+    IncompleteReason,
+    LocalGetNodeHealthResponse,
+    NamedNode,
+    PreviewLostNodeRemovalResponse,
+    RemoveLostNodesRequest,
+)
 
 
 class _Assessment(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
 from garage_lite.core.health.remedies import RemedyAction, Situation
@@ -27,9 +27,10 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Authorize, changes
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.health import AnswerMassChangeRequest, SetBucketKeyWatchedRequest
+lazy from garage_lite.web.admin.api.health import (
+    AnswerMassChangeRequest,
+    SetBucketKeyWatchedRequest,
+)
 
 
 def _remedy(change: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:

@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
@@ -29,15 +29,15 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.membership import (
-        DeleteSetAsideRowsRequest,
-        GetNodeMembershipResponse,
-        JoinClusterAgainRequest,
-        LocalGiveUpRetirementCopyResponse,
-        PreviewGoingOnAloneResponse,
-    )
+lazy from garage_lite.core.net.mesh.join_client import preview_cluster, redeem_invitation
+lazy from garage_lite.core.workers.membership.own_files import count_own_files
+lazy from garage_lite.web.admin.api.membership import (
+    DeleteSetAsideRowsRequest,
+    GetNodeMembershipResponse,
+    JoinClusterAgainRequest,
+    LocalGiveUpRetirementCopyResponse,
+    PreviewGoingOnAloneResponse,
+)
 
 log = logging.getLogger(__name__)
 
@@ -104,8 +104,6 @@ def _date_of(name: str) -> str | None:
 async def preview_going_on_alone(
     context: AdminContext, request: None
 ) -> PreviewGoingOnAloneResponse:
-    from garage_lite.core.workers.membership.own_files import count_own_files
-
     workers, buckets = context.workers, list(context.catalog.buckets())
     found = await count_own_files(context.blocks, context.layout, buckets, COUNT_SECONDS)
     # A replica queues each block that it lacks, so the files that were not checked are complete.
@@ -166,8 +164,6 @@ async def join_again(context: AdminContext, request: JoinClusterAgainRequest) ->
 
 async def _redeem(context: AdminContext, invitation: Invitation) -> LayoutHistory:
     """Connect to the inviting node, whatever either has banned, and return its history."""
-    from garage_lite.core.net.mesh.join_client import redeem_invitation
-
     mesh = context.require_mesh()
     inviter = await _check_inviter(context, invitation)
     await redeem_invitation(invitation, mesh.key, context.storage.entropy)
@@ -187,8 +183,6 @@ async def _check_inviter(context: AdminContext, invitation: Invitation) -> Peer:
 
     This does not use the invitation up. Raises AdminError, or JoinFailed.
     """
-    from garage_lite.core.net.mesh.join_client import preview_cluster
-
     mesh = context.require_mesh()
     is_in_group = context.membership.state is Membership.SPLIT
     if invitation.inviter == mesh.key.node or (

@@ -4,7 +4,7 @@ on the router.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from garage_lite.core.errors import QuorumNotReached, Unavailable
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
@@ -16,13 +16,11 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import (
-        CheckReachabilityResponse,
-        SetRouterPortRequest,
-        SetRouterPortResponse,
-    )
+lazy from garage_lite.web.admin.api.cluster import (
+    CheckReachabilityResponse,
+    SetRouterPortRequest,
+    SetRouterPortResponse,
+)
 
 PORTS: Final = "router-ports"
 """The name of the cluster setting that lists the ids of the nodes with port mapping enabled."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
@@ -32,18 +32,16 @@ from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.node import (
-        ConnectionParameters,
-        LocalCompactMetadataResponse,
-        LocalGetNodeInfoResponse,
-        LocalGetNodeStatisticsResponse,
-        LocalLaunchRepairOperationRequest,
-        LocalSetNodeStorageLimitRequest,
-        LocalSetNodeStorageLimitResponse,
-        NodeTableStats,
-    )
+lazy from garage_lite.web.admin.api.node import (
+    ConnectionParameters,
+    LocalCompactMetadataResponse,
+    LocalGetNodeInfoResponse,
+    LocalGetNodeStatisticsResponse,
+    LocalLaunchRepairOperationRequest,
+    LocalSetNodeStorageLimitRequest,
+    LocalSetNodeStorageLimitResponse,
+    NodeTableStats,
+)
 
 COMPACT_SECONDS: Final = 6 * 3600.0
 """Long enough to rewrite all metadata on a small board."""

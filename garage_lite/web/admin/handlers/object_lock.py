@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
     LockMode,
@@ -15,13 +13,11 @@ from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, exist
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import changes
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import (
-        SetBucketMaxRetentionRequest,
-        SetBucketObjectLockRequest,
-    )
-    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+lazy from garage_lite.web.admin.api.bucket_settings import (
+    SetBucketMaxRetentionRequest,
+    SetBucketObjectLockRequest,
+)
+lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 
 @changes(ops.SetBucketObjectLock, password=False)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, DataId, VersionId
@@ -19,14 +19,12 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.objects import (
-        InspectObjectBlock,
-        InspectObjectParameters,
-        InspectObjectResponse,
-        InspectObjectVersion,
-    )
+lazy from garage_lite.web.admin.api.objects import (
+    InspectObjectBlock,
+    InspectObjectParameters,
+    InspectObjectResponse,
+    InspectObjectVersion,
+)
 
 BLOCKS_MAX: Final = 10_000
 """Maximum number of blocks in one response, summed over all versions."""

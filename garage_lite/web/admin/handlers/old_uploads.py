@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket
@@ -18,12 +18,10 @@ from garage_lite.web.admin.handlers.workers import LIFECYCLE
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import (
-        BucketUploadUsage,
-        GetBucketUploadUsageParameters,
-    )
+lazy from garage_lite.web.admin.api.bucket_settings import (
+    BucketUploadUsage,
+    GetBucketUploadUsageParameters,
+)
 
 STEPS_MAX: Final = 40
 REQUEST_US: Final = 2_000_000

@@ -5,7 +5,7 @@ ConnectClusterNodes comes from Garage; the others are specific to Garage Lite.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import SHORT_ID_DIGITS, NodeId
@@ -21,19 +21,17 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import (
-        ClusterInvitation,
-        ClusterInvitationId,
-        ClusterNodeId,
-        ConnectClusterNodesResponse,
-        ConnectNodeResponse,
-        InviteClusterNodeRequest,
-        InviteClusterNodeResponse,
-        ListClusterInvitationsResponse,
-        RevokeClusterInvitationResponse,
-    )
+lazy from garage_lite.web.admin.api.cluster import (
+    ClusterInvitation,
+    ClusterInvitationId,
+    ClusterNodeId,
+    ConnectClusterNodesResponse,
+    ConnectNodeResponse,
+    InviteClusterNodeRequest,
+    InviteClusterNodeResponse,
+    ListClusterInvitationsResponse,
+    RevokeClusterInvitationResponse,
+)
 
 PEERS_MAX: Final = 64
 """Maximum number of nodes in one ConnectClusterNodes request."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import textwrap
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.store.keyring.keys import id_of
@@ -21,12 +21,10 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster_keys import (
-        CreateRecoveryKitResponse,
-        ListRecoveryKitsResponse,
-    )
+lazy from garage_lite.web.admin.api.cluster_keys import (
+    CreateRecoveryKitResponse,
+    ListRecoveryKitsResponse,
+)
 
 KITS: Final = "recovery-kits"
 _LINE_CHARS: Final = 72

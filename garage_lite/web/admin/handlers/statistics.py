@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import reduce
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.assign import Assignment
@@ -16,14 +16,12 @@ from garage_lite.web.admin.handlers.cluster import Disk, nodes_json
 from garage_lite.web.admin.handlers.layout import align_columns
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.operation import reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.cluster import (
-        FreeSpaceResp,
-        GetClusterStatisticsResponse,
-        NodeReport,
-        NodeResp,
-    )
+lazy from garage_lite.web.admin.api.cluster import (
+    FreeSpaceResp,
+    GetClusterStatisticsResponse,
+    NodeReport,
+    NodeResp,
+)
 
 _METADATA: Final = "metadataPartition"
 _DATA: Final = "dataPartition"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import NoSuchAdminToken
 from garage_lite.core.model.admin_tokens import AdminToken
@@ -19,18 +19,16 @@ from garage_lite.web.admin.protocol.fields import (
     parse_expiration,
 )
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.keys import DeleteExpiredResponse
-    from garage_lite.web.admin.api.tokens import (
-        CreateAdminTokenResponse,
-        DeleteAdminTokenParameters,
-        GetAdminTokenInfoParameters,
-        GetAdminTokenInfoResponse,
-        GetCurrentAdminTokenInfoParameters,
-        UpdateAdminTokenParameters,
-        UpdateAdminTokenRequestBody,
-    )
+lazy from garage_lite.web.admin.api.keys import DeleteExpiredResponse
+lazy from garage_lite.web.admin.api.tokens import (
+    CreateAdminTokenResponse,
+    DeleteAdminTokenParameters,
+    GetAdminTokenInfoParameters,
+    GetAdminTokenInfoResponse,
+    GetCurrentAdminTokenInfoParameters,
+    UpdateAdminTokenParameters,
+    UpdateAdminTokenRequestBody,
+)
 
 NAME_CHARS_MAX: Final = 256
 SCOPE_NAMES_MAX: Final = 256

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.errors import DiskFull, NotAllowedHere
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
@@ -24,16 +24,14 @@ from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.bucket_settings import (
-        BucketAccessSwitchRequest,
-        BucketVersionUsage,
-        EmptyBucketRequest,
-        EmptyBucketResponse,
-        GetBucketVersionUsageParameters,
-    )
-    from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
+lazy from garage_lite.web.admin.api.bucket_settings import (
+    BucketAccessSwitchRequest,
+    BucketVersionUsage,
+    EmptyBucketRequest,
+    EmptyBucketResponse,
+    GetBucketVersionUsageParameters,
+)
+lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 log = logging.getLogger(__name__)
 

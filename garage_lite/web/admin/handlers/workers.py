@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.workers.lifecycle import LifecycleWorker
@@ -11,21 +11,19 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.node import (
-        LocalGetWorkerInfoRequest,
-        LocalGetWorkerInfoResponse,
-        LocalGetWorkerVariableRequest,
-        LocalGetWorkerVariableResponse,
-        LocalListWorkersRequest,
-        LocalListWorkersResponse,
-        LocalSetWorkerVariableRequest,
-        LocalSetWorkerVariableResponse,
-        WorkerInfoResp,
-        WorkerLastError,
-        WorkerStateResp,
-    )
+lazy from garage_lite.web.admin.api.node import (
+    LocalGetWorkerInfoRequest,
+    LocalGetWorkerInfoResponse,
+    LocalGetWorkerVariableRequest,
+    LocalGetWorkerVariableResponse,
+    LocalListWorkersRequest,
+    LocalListWorkersResponse,
+    LocalSetWorkerVariableRequest,
+    LocalSetWorkerVariableResponse,
+    WorkerInfoResp,
+    WorkerLastError,
+    WorkerStateResp,
+)
 
 LIFECYCLE: Final = ServiceKey[LifecycleWorker]()
 

@@ -6,14 +6,12 @@ code, a message and a status regardless of the transport.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core import errors as core
 from garage_lite.core.health.backups import PassphraseRequired
 from garage_lite.core.text.coded import CodedText, code_of, coded, pack_codes
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.common import ErrorDescription
+lazy from garage_lite.web.admin.api.common import ErrorDescription
 
 STATUS: Final[dict[str, int]] = {
     "AccessDenied": 403,

@@ -7,13 +7,11 @@ from __future__ import annotations
 
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from garage_lite.core.text.normalize import plain
 from garage_lite.web.admin.protocol.errors import bad_request
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.keys import ExpirationChange
+lazy from garage_lite.web.admin.api.keys import ExpirationChange
 
 
 def parse_id(text: str, size: int, refusal: str) -> bytes:

@@ -24,6 +24,7 @@ from typing import (
     get_type_hints,
     is_typeddict,
 )
+lazy import difflib
 
 from garage_lite.core.text.coded import with_code
 from garage_lite.web.admin.api.common import NOT_NEGATIVE, UNCHECKED
@@ -111,8 +112,6 @@ def members(kind: Any) -> Mapping[str, Any]:
 
 def _intended(name: str, known: Mapping[str, Any], given: Mapping[str, Any]) -> str | None:
     """Return the missing field that `name` resembles more than any other, if there is one."""
-    import difflib  # imported late: only an unknown field needs it
-
     names = {each.lower(): each for each in known}
     simple = name[:64].lower().replace("_", "").replace("-", "")
     close = difflib.get_close_matches(simple, names, n=1, cutoff=TYPO_SIMILARITY)

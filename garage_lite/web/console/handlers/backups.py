@@ -25,7 +25,7 @@ import contextlib
 import logging
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from aiohttp import web
 
@@ -49,12 +49,10 @@ from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.console.state.page import disk_error_text
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.backup import (
-        ChangeBackupPassphraseRequest,
-        SetBackupScheduleRequest,
-    )
+lazy from garage_lite.web.admin.api.backup import (
+    ChangeBackupPassphraseRequest,
+    SetBackupScheduleRequest,
+)
 
 log = logging.getLogger(__name__)
 

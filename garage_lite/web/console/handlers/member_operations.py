@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, Final, assert_never
+from typing import Any, Final, assert_never
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import ACCOUNT_KEYS_MAX
@@ -40,14 +40,12 @@ from garage_lite.web.console.state.rights import (
     rights_of,
     visible_buckets,
 )
-
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.buckets import (
-        BucketAliasRequest,
-        CreateBucketRequest,
-        GetBucketInfoResponse,
-        ListBucketsParameters,
-    )
+lazy from garage_lite.web.admin.api.buckets import (
+    BucketAliasRequest,
+    CreateBucketRequest,
+    GetBucketInfoResponse,
+    ListBucketsParameters,
+)
 
 ALIASES_MAX: Final = 20
 """The names that a member can ever give a bucket. Each domain among them needs a certificate."""

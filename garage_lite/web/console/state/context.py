@@ -13,7 +13,7 @@ import json
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from aiohttp import web
@@ -44,9 +44,7 @@ from garage_lite.web.http.origin import UNIX, Environment, joined
 from garage_lite.web.i18n import console_text, request_language
 from garage_lite.web.s3.protocol.context import S3Context
 from garage_lite.web.server_messages import console_message
-
-if TYPE_CHECKING:
-    from garage_lite.core.net.lan.mdns import MdnsResponder
+lazy from garage_lite.core.net.lan.mdns import MdnsResponder
 
 SESSION_COOKIE: Final = "gl_s"
 MARKER_HEADER: Final = "X-Garage-Lite"

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import Any, Final, Protocol
 
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.records import pack, stored, unpack
 from garage_lite.core.text.coded import code_json, restored
 from garage_lite.core.workers.runtime.job import JobState
+lazy from garage_lite.web.admin.api import disks
 
-if TYPE_CHECKING:
-    from garage_lite.web.admin.api.disks import DiskJob as Report
-else:
-    Report = Any  # The annotations of a stored record are evaluated.
+type Report = disks.DiskJob
+"""Reading a stored record evaluates its annotations. The alias keeps the module unloaded."""
 
 LOSS_NOTE_NAME: Final = "garage-lite-incomplete-copy"
 """The file in which the command line keeps `DiskJob.lost`, beside metadata that it has copied."""

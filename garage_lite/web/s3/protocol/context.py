@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from garage_lite.core.model.cors import CorsDocument
 from garage_lite.core.model.lifecycle import Calendar
@@ -16,9 +15,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.web.s3.protocol.link_state import LinkState
-
-if TYPE_CHECKING:
-    from garage_lite.web.converter import Converter
+lazy from garage_lite.web.converter import Converter
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Container, Iterable, Mapping
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 from urllib.parse import unquote_to_bytes
 
 from garage_lite.core.errors import KeyTooLong
@@ -22,15 +22,13 @@ from garage_lite.web.s3.protocol.headers import NAMES, ORDINARY_HEADERS
 from garage_lite.web.s3.protocol.operations import S3Operation, Scope
 from garage_lite.web.s3.protocol.signature import ANONYMOUS, VerifiedSignature
 from garage_lite.web.s3.protocol.spelling import collapse_repeated, normalize_headers
-
-if TYPE_CHECKING:
-    from garage_lite.core.model.access.identity import Identity
-    from garage_lite.core.model.access_keys import AccessKey
-    from garage_lite.core.model.buckets import Bucket
-    from garage_lite.core.model.objects import ObjectVersion
-    from garage_lite.core.model.tags import Tags
-    from garage_lite.web.http.origin import Environment
-    from garage_lite.web.http.response import Connection
+lazy from garage_lite.core.model.access.identity import Identity
+lazy from garage_lite.core.model.access_keys import AccessKey
+lazy from garage_lite.core.model.buckets import Bucket
+lazy from garage_lite.core.model.objects import ObjectVersion
+lazy from garage_lite.core.model.tags import Tags
+lazy from garage_lite.web.http.origin import Environment
+lazy from garage_lite.web.http.response import Connection
 
 _GRANTS: Final = frozenset(
     f"x-amz-grant-{right}" for right in ("full-control", "read", "read-acp", "write", "write-acp")
