@@ -10,6 +10,7 @@ This module defines only the version and the feature list.
     systemd        status notification, watchdog and socket activation
     units          parsing and formatting of sizes and durations
     core/          storage engine, replication and the object store, without HTTP
+    context/       a running node's store, cluster and services, for the layers above
     web/           the S3, K2V, website and Admin APIs, and the console
     config/        garage.toml, the environment and secrets
     services/      backup, export, import, mirrors and certificates

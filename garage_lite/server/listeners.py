@@ -18,6 +18,7 @@ from typing import Any, Final
 
 from garage_lite.config import Config
 from garage_lite.config.secret_files import is_own_secret
+from garage_lite.context.services import BACKUP_SCHEDULES, DOMAIN, MIRROR_STATES, VOLTAGE
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -65,13 +66,7 @@ from garage_lite.web.admin.handlers.health_probes import with_node_names
 from garage_lite.web.admin.handlers.old_data import OLD_DATA_DATES
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
 from garage_lite.web.admin.operations import bound_operations
-from garage_lite.web.admin.protocol.context import (
-    BACKUP_SCHEDULES,
-    DOMAIN,
-    MIRROR_STATES,
-    VOLTAGE,
-    AdminContext,
-)
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import AttachedNode

@@ -9,6 +9,7 @@ from typing import Final
 
 from blake3 import blake3
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import BLOCKS_MISSING, METADATA_DAMAGED
 from garage_lite.core.health.kinds import HealthCondition
@@ -18,7 +19,6 @@ from garage_lite.services.backup.history import RESTORED_STATE
 from garage_lite.services.transfer.mirror.record import CLOCK_MARGIN_MS, Settings
 from garage_lite.web.admin.handlers.cluster import quorum_nodes
 from garage_lite.web.admin.handlers.health_reports import cluster_state
-from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -40,7 +40,7 @@ def _is_loss(condition: HealthCondition) -> bool:
 
 
 class SourceDoubt:
-    def __init__(self, node: Node, admin: AdminContext) -> None:
+    def __init__(self, node: Node, admin: NodeContext) -> None:
         self._node, self._admin = node, admin
         self._asking = asyncio.Lock()
         self._has_loss, self._valid_until_us = False, 0

@@ -9,10 +9,11 @@ import asyncio
 import logging
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import HAS_NODE_ADMIN
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import RpcRequest
-from garage_lite.web.admin.protocol.context import HAS_NODE_ADMIN, AdminContext
 from garage_lite.web.console.auth.account import NodeAccount
 
 log = logging.getLogger(__name__)
@@ -21,7 +22,7 @@ HAS_ADMIN: Final = "console/has-admin"
 CALL_SECONDS: Final = 3.0
 
 
-def add_node_admins(admin: AdminContext, account: NodeAccount) -> None:
+def add_node_admins(admin: NodeContext, account: NodeAccount) -> None:
     """Answer the other nodes, and register HAS_NODE_ADMIN. A node that is down, or runs a release
     without this endpoint, does not count."""
     cluster = admin.cluster

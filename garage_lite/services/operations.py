@@ -8,12 +8,13 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import FOLDER_JOBS, ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.text.coded import shortened
 from garage_lite.services.auto_update.operations import AUTO_UPDATE
 from garage_lite.services.friends.operations import FRIENDS
 from garage_lite.services.transfer.importing.operations import IMPORTS
-from garage_lite.web.admin.protocol.context import FOLDER_JOBS, AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.operation import AdminOperation
 
 _MODULES: Final = (
@@ -75,7 +76,7 @@ OPERATIONS: Final = {
 
 
 @finds(ConditionKind("service_not_started", "restart_service"))
-def _not_started(context: AdminContext, is_reported: bool) -> Details:
+def _not_started(context: NodeContext, is_reported: bool) -> Details:
     """Such a service finds none of its own conditions. Mirrors and dynamic DNS report this too."""
     keys: list[ServiceKey[Any]] = [AUTO_UPDATE, FOLDER_JOBS, FRIENDS, IMPORTS]
     if errors := [each.error for each in map(context.services.find, keys) if each and each.error]:

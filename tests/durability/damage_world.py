@@ -17,6 +17,7 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 from unittest import mock
 
+from garage_lite.context.services import BACKUP_SCHEDULES
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.lsm.options import MetadataOptions
 from garage_lite.core.errors import GarageLiteError
@@ -42,7 +43,6 @@ from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
 from garage_lite.web.admin.operations import bound_operations
-from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES
 from tests.core.net.unchecked_cluster import unchecked_cluster
 from tests.services.backup.world import BLOCK_BYTES, CONFIG, CONFIG_FILE, FOLDER, SimHost
 from tests.sim.harness.cluster import CAPACITY, LOG_FILE_BYTES, Cluster, SimNode

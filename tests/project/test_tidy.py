@@ -55,6 +55,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("updates",),
     ("privileged", "units", "systemd", "console_files"),
     ("logs",),
+    ("context",),
     ("web", "config", "system"),
     ("node",),
     ("services",),
@@ -715,7 +716,7 @@ MAY_START_TASKS = {
         server.smart:step server.smart:_read_if_due appliance.remounts:_spawn
         services.alerts.monitor:result services.backup.service:result
         services.backup.schedule.runner:look web.admin.handlers.health:any
-        web.admin.protocol.context:get""",
+        context.last_results:get""",
     "it writes out a buffer, which no request may wait for or interrupt": """
         web.console.auth.account:_store_own_session web.console.auth.account:_store_later
         web.console.auth.audit:record server.otlp:start""",

@@ -161,7 +161,7 @@ class Observations:
     down_after_seconds: float = AWAY_SECONDS
     """How long a node may be unreachable before it is reported."""
     context: Any = None
-    """The AdminContext, through which the services' declarations read their own state."""
+    """The NodeContext, through which the services' declarations read their own state."""
 
     def name_of(self, node: str) -> str:
         return next((seen.name for seen in self.nodes if seen.id == node), "") or node[:16]

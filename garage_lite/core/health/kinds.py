@@ -49,7 +49,7 @@ class ConditionKind:
     is_news: Callable[[Detail, Detail], bool] | None = None
     """Returns whether the current detail needs another alert after the one that was reported."""
     at_end: Callable[[Any, Detail], Detail] | None = None
-    """Returns what to add to the detail when the condition ends. It is given the AdminContext."""
+    """Returns what to add to the detail when the condition ends. It is given the NodeContext."""
     covers: Callable[[Detail, HealthCondition], bool] | None = None
     """Returns whether its alert has the news of another condition, which then causes none."""
     is_momentary: bool = False
@@ -91,7 +91,7 @@ def kind_named(name: str) -> ConditionKind:
 def finds(kind: ConditionKind) -> Callable[[Finder], Finder]:
     """Decorate the function that yields the detail of each such condition that this node has now.
 
-    It is given the AdminContext, and whether a condition of the kind without a subject is already
+    It is given the NodeContext, and whether a condition of the kind without a subject is already
     reported. It runs at every health check, and must read only memory.
     """
     return lambda find: FINDERS.setdefault(kind, find)

@@ -16,6 +16,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.events import HealthEvent, read_events, still_open, trim_log
 from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.core.ports import Clock, Files
@@ -26,7 +27,6 @@ from garage_lite.services.alerts.state_files import StateFile
 from garage_lite.services.alerts.threads import OnDemandThread, wait_for_runs
 from garage_lite.services.alerts.webhook import SEND_SECONDS, MessageRejected, NotSent, PartlySent
 from garage_lite.web.admin.handlers.event_messages import message_of
-from garage_lite.web.admin.protocol.context import ServiceKey
 
 log = logging.getLogger(__name__)
 

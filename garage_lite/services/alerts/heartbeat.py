@@ -12,6 +12,7 @@ import asyncio
 import logging
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.health.disks import UNAVAILABLE, DiskRole
 from garage_lite.core.health.events import still_open
 from garage_lite.core.health.kinds import HealthCondition
@@ -23,7 +24,6 @@ from garage_lite.services.alerts.operations import (
 from garage_lite.services.alerts.threads import OnDemandThread
 from garage_lite.services.alerts.webhook import MessageRejected, NotSent, ping
 from garage_lite.web.admin.handlers.event_log import EventLog
-from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -37,7 +37,7 @@ RETRY_AFTER_SECONDS_MAX: Final = 300
 class Heartbeat:
     """The heartbeat to one address. Call `tick` about once a second."""
 
-    def __init__(self, context: AdminContext, url: str, *, is_new: bool) -> None:
+    def __init__(self, context: NodeContext, url: str, *, is_new: bool) -> None:
         """Unless the address `is_new`, the node has just started. It then waits one interval, so
         that a node that keeps crashing stays silent, and continues the failure that it reported."""
         self.url, self._context = url, context

@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError, NodeError
 from garage_lite.core.health.conditions import Observations, conditions
 from garage_lite.core.health.events import (
@@ -29,7 +30,7 @@ from garage_lite.services.alerts.service import AlertService
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.full_quotas import recall_refusals
 from garage_lite.web.admin.handlers.health_probes import observe
-from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import available
 
 log = logging.getLogger(__name__)
 
@@ -72,14 +73,14 @@ class HealthMonitor:
     """The periodic health check. Each node runs one."""
 
     def __init__(
-        self, context: AdminContext, interval_seconds: float = CHECK_INTERVAL_SECONDS
+        self, context: NodeContext, interval_seconds: float = CHECK_INTERVAL_SECONDS
     ) -> None:
         self._context = context
         self._interval_seconds = interval_seconds
         self._log = EventLog(context.settings, context.facts.node.hex())
         if context.services.find(DISPATCHER) is None:  # the node does not run as a process
             AlertService(context, Dispatcher(context.clock))
-        self._dispatcher = context.services.require(DISPATCHER)
+        self._dispatcher = available(context.services.find(DISPATCHER))
         self._disk_wake: asyncio.TimerHandle | None = None
         self._observing: _SingleTask[Observations] = _SingleTask(lambda: observe(context))
         self._observe_seconds = OBSERVE_SECONDS

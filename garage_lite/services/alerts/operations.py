@@ -16,6 +16,8 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import AWAY_SECONDS
 from garage_lite.core.health.events import still_open
@@ -31,7 +33,6 @@ from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import sample_message
 from garage_lite.web.admin.handlers.health_probes import ALERTS, display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.web.admin.api.alerts import (
@@ -63,13 +64,13 @@ _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
 
 @reads(ops.GetAlertSettings, refresh=False)
-async def get_alert_settings(context: AdminContext, request: None) -> AlertSettings:
+async def get_alert_settings(context: NodeContext, request: None) -> AlertSettings:
     return _settings_json(context)
 
 
 @changes(ops.UpdateAlertSettings, password=False, refresh=False)
 async def update_alert_settings(
-    context: AdminContext, request: UpdateAlertSettingsRequest
+    context: NodeContext, request: UpdateAlertSettingsRequest
 ) -> AlertSettings:
     """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
     channel or the heartbeat removes it."""
@@ -100,7 +101,7 @@ async def update_alert_settings(
 
 
 @changes(ops.SendTestAlert, body=Body.NONE, password=False, refresh=False)
-async def send_test_alert(context: AdminContext, request: None) -> list[SentAlert]:
+async def send_test_alert(context: NodeContext, request: None) -> list[SentAlert]:
     """Send a test alert on every configured channel, and return the result of each."""
     current, dispatcher = destinations(context), context.services.find(DISPATCHER)
     name = display_name(context, context.facts.node)
@@ -122,7 +123,7 @@ async def send_test_alert(context: AdminContext, request: None) -> list[SentAler
     return list(await gather_or_cancel(map(test, current.channels)))
 
 
-async def _end_failures_of_peers(context: AdminContext, channel: str) -> None:
+async def _end_failures_of_peers(context: NodeContext, channel: str) -> None:
     """Have the other nodes try a channel again, if one of them has reported that it fails."""
     me, now_ms = context.facts.node.hex(), context.clock.now_ms()
     active = [each.about for each in still_open(EventLog(context.settings, me).events()).values()]
@@ -140,7 +141,7 @@ async def _end_failures_of_peers(context: AdminContext, channel: str) -> None:
 
 
 @changes(ops.SendTestHeartbeat, body=Body.NONE, password=False, refresh=False)
-async def send_test_heartbeat(context: AdminContext, request: None) -> SendTestHeartbeatResponse:
+async def send_test_heartbeat(context: NodeContext, request: None) -> SendTestHeartbeatResponse:
     """Send one heartbeat from this node, and return the result."""
     if (url := heartbeat_url(context)) is None:
         raise bad_request(coded("heartbeat.not_set", "No heartbeat is set up."))
@@ -155,14 +156,14 @@ async def send_test_heartbeat(context: AdminContext, request: None) -> SendTestH
     return {"error": None if failure is None else failure.message}
 
 
-def heartbeat_url(context: AdminContext) -> str | None:
+def heartbeat_url(context: NodeContext) -> str | None:
     match context.catalog.setting(ALERTS):
         case {"heartbeat": {"url": str(url)}}:
             return url
     return None
 
 
-def heartbeat_sender(context: AdminContext) -> NodeId:
+def heartbeat_sender(context: NodeContext) -> NodeId:
     """Return the node on which the heartbeat was set, because its network was tested. If it has no
     role, the node with the lowest id takes over."""
     stored = (context.catalog.setting(ALERTS) or {}).get("heartbeat") or {}
@@ -170,12 +171,12 @@ def heartbeat_sender(context: AdminContext) -> NodeId:
     return next((node for node in nodes if node.hex() == stored.get("node")), nodes[0])
 
 
-def language(context: AdminContext) -> str:
+def language(context: NodeContext) -> str:
     found = (context.catalog.setting(ALERTS) or {}).get("language")
     return found if found in LANGUAGES else "en"
 
 
-def destinations(context: AdminContext) -> Destinations:
+def destinations(context: NodeContext) -> Destinations:
     """Return the current destinations. This needs no disk."""
     stored, me = context.catalog.setting(ALERTS) or {}, context.facts.node
     return Destinations(
@@ -188,7 +189,7 @@ def destinations(context: AdminContext) -> Destinations:
     )
 
 
-def _settings_json(context: AdminContext) -> AlertSettings:
+def _settings_json(context: NodeContext) -> AlertSettings:
     stored = context.catalog.setting(ALERTS) or {}
     webhook, mail = stored.get("webhook"), stored.get("mail")
     return {
@@ -216,7 +217,7 @@ def _mail_json(stored: Mapping[str, Any]) -> AlertMail:
     }
 
 
-def _heartbeat_json(context: AdminContext) -> AlertHeartbeat | None:
+def _heartbeat_json(context: NodeContext) -> AlertHeartbeat | None:
     if (url := heartbeat_url(context)) is None:
         return None
     sender = heartbeat_sender(context)
@@ -259,7 +260,7 @@ def _webhook(request: AlertWebhookRequest, before: dict[str, Any]) -> dict[str, 
     return {"url": url, "plain": bool(request.get("plain"))}
 
 
-def _heartbeat(request: AlertHeartbeatRequest, context: AdminContext) -> dict[str, Any]:
+def _heartbeat(request: AlertHeartbeatRequest, context: NodeContext) -> dict[str, Any]:
     if _removes(request, "heartbeat"):
         return {}
     url = (request.get("url") or heartbeat_url(context) or "").strip()
@@ -309,12 +310,12 @@ def _mail(request: AlertMailRequest, before: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _failure(context: AdminContext, kind: ConditionKind) -> str | None:
+def _failure(context: NodeContext, kind: ConditionKind) -> str | None:
     failures = context.services.find(ALERT_FAILURES)
     return None if failures is None else dict(failures()).get(kind)
 
 
-def _failing(kind: ConditionKind, context: AdminContext, is_reported: bool) -> Details:
+def _failing(kind: ConditionKind, context: NodeContext, is_reported: bool) -> Details:
     if reason := _failure(context, kind):
         yield {"reason": shortened(reason, 400)}
 

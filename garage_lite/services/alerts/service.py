@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
 from garage_lite.services.alerts.operations import (
@@ -18,7 +19,6 @@ from garage_lite.services.alerts.operations import (
     heartbeat_url,
 )
 from garage_lite.services.alerts.webhook import NotSent
-from garage_lite.web.admin.protocol.context import AdminContext
 lazy from garage_lite.services.alerts.heartbeat import Heartbeat
 
 log = logging.getLogger(__name__)
@@ -30,7 +30,7 @@ AFTER_ERROR_SECONDS: Final = 30.0
 class AlertService:
     """Registers itself in the context. It reads only what the node has in memory."""
 
-    def __init__(self, context: AdminContext, dispatcher: Dispatcher) -> None:
+    def __init__(self, context: NodeContext, dispatcher: Dispatcher) -> None:
         self._context, self._dispatcher = context, dispatcher
         self.heartbeat: Heartbeat | None = None
         context.services.add(DISPATCHER, dispatcher)

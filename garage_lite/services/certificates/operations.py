@@ -6,12 +6,13 @@ import asyncio
 from dataclasses import replace
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
@@ -42,18 +43,18 @@ async def answer_peer(https: Lazy[HttpsService], request: RpcRequest) -> Any:
     return None if https.loaded is None else await https.loaded.answer_peer(request.payload)
 
 
-async def _service(context: AdminContext) -> HttpsService:
-    return await asyncio.shield(context.services.require(HTTPS).get())
+async def _service(context: NodeContext) -> HttpsService:
+    return await asyncio.shield(available(context.services.find(HTTPS)).get())
 
 
 @reads(ops.GetHttpsStatus)
-async def get_status(context: AdminContext, request: None) -> api.HttpsStatus:
+async def get_status(context: NodeContext, request: None) -> api.HttpsStatus:
     return await _status(context, await _service(context))
 
 
 @changes(ops.SetHttpsSettings, password=False)
 async def set_settings(
-    context: AdminContext, request: api.SetHttpsSettingsRequest
+    context: NodeContext, request: api.SetHttpsSettingsRequest
 ) -> api.HttpsStatus:
     """Change the given settings and keep the others. Certificates follow in the background."""
     values = {
@@ -89,14 +90,14 @@ def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
 
 
 @changes(ops.DeleteHttpsSettings, body=Body.NONE, password=False, refresh=False)
-async def delete_settings(context: AdminContext, request: None) -> api.HttpsStatus:
+async def delete_settings(context: NodeContext, request: None) -> api.HttpsStatus:
     service = await _service(context)
     await asyncio.shield(service.remove())
     return await _status(context, service)
 
 
 @changes(ops.RenewCertificates, password=False)
-async def renew(context: AdminContext, request: api.RenewCertificatesRequest) -> api.HttpsStatus:
+async def renew(context: NodeContext, request: api.RenewCertificatesRequest) -> api.HttpsStatus:
     """Retry what has failed. With `force`, also replace the certificates that are not due."""
     service = await _service(context)
     await asyncio.shield(service.retry(force=bool(request.get("force"))))
@@ -120,7 +121,7 @@ def _settings_json(settings: HttpsSettings) -> api.HttpsSettings:
     }
 
 
-async def _status(context: AdminContext, service: HttpsService) -> api.HttpsStatus:
+async def _status(context: NodeContext, service: HttpsService) -> api.HttpsStatus:
     has_lego = await service.has_lego()
     build = await service.lego.build() or DEBIAN
     settings, now_ms = service.settings, context.clock.now_ms()
@@ -165,7 +166,7 @@ async def _status(context: AdminContext, service: HttpsService) -> api.HttpsStat
 
 @reads(ops.CheckDomain, post=Body.WHOLE, refresh=False)
 async def check_domain(
-    context: AdminContext, request: api.CheckDomainRequest
+    context: NodeContext, request: api.CheckDomainRequest
 ) -> api.CheckDomainResponse:
     """Check a domain. No setting changes."""
     text, challenge = request["domain"], request.get("challenge") or HTTP_01
@@ -218,7 +219,7 @@ def _finding_json(finding: DomainFinding, seen: Observations) -> api.DomainFindi
 
 @changes(ops.SetRouterWebPorts, password=False, refresh=False)
 async def set_router_web_ports(
-    context: AdminContext, request: api.RouterWebPorts
+    context: NodeContext, request: api.RouterWebPorts
 ) -> api.RouterWebPorts:
     """Have the router forward the HTTP and HTTPS ports from now on, or no longer.
 
@@ -243,7 +244,7 @@ async def set_router_web_ports(
 
 
 @finds(ConditionKind("https_failed", "check_domain"))
-def _failures(context: AdminContext, is_reported: bool) -> Details:
+def _failures(context: NodeContext, is_reported: bool) -> Details:
     if (https := context.services.find(HTTPS)) and https.loaded:
         for certificate, reason in https.loaded.problems():
             yield {"certificate": certificate, "reason": reason}

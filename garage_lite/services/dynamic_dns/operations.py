@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
+from garage_lite.web.admin.protocol.errors import available
 from garage_lite.web.admin.protocol.fields import format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.services.dynamic_dns.service import DynamicDns
@@ -18,12 +20,14 @@ DYNAMIC_DNS: Final[ServiceKey[Lazy[DynamicDns]]] = ServiceKey()
 
 
 @reads(ops.GetDynamicDns, refresh=False)
-async def get_status(context: AdminContext, request: None) -> DynamicDnsStatus:
-    return _status(context, await asyncio.shield(context.services.require(DYNAMIC_DNS).existing()))
+async def get_status(context: NodeContext, request: None) -> DynamicDnsStatus:
+    return _status(
+        context, await asyncio.shield(available(context.services.find(DYNAMIC_DNS)).existing())
+    )
 
 
 @changes(ops.SetDynamicDns, password=False, refresh=False)
-async def set_settings(context: AdminContext, request: SetDynamicDnsRequest) -> DynamicDnsStatus:
+async def set_settings(context: NodeContext, request: SetDynamicDnsRequest) -> DynamicDnsStatus:
     """Change the given settings and keep the others. A check follows in the background, even after
     a fatal answer."""
     values = {
@@ -36,20 +40,20 @@ async def set_settings(context: AdminContext, request: SetDynamicDnsRequest) -> 
         "ipv6": request.get("ipv6"),
     }
     given = {name: value for name, value in values.items() if value is not None}
-    service = await asyncio.shield(context.services.require(DYNAMIC_DNS).get())
+    service = await asyncio.shield(available(context.services.find(DYNAMIC_DNS)).get())
     await asyncio.shield(service.change(given))
     return _status(context, service)
 
 
 @changes(ops.DeleteDynamicDns, body=Body.NONE, password=False, refresh=False)
-async def delete_settings(context: AdminContext, request: None) -> DynamicDnsStatus:
-    service = await asyncio.shield(context.services.require(DYNAMIC_DNS).existing())
+async def delete_settings(context: NodeContext, request: None) -> DynamicDnsStatus:
+    service = await asyncio.shield(available(context.services.find(DYNAMIC_DNS)).existing())
     if service is not None:
         await asyncio.shield(service.change(None))
     return _status(context, service)
 
 
-def _status(context: AdminContext, service: DynamicDns | None) -> DynamicDnsStatus:
+def _status(context: NodeContext, service: DynamicDns | None) -> DynamicDnsStatus:
     if service is None or (settings := service.settings) is None:
         return {"state": "off", "error": None if service is None else service.problem()}
     record, due_ms = service.record, service.due_ms()
@@ -77,7 +81,7 @@ def _status(context: AdminContext, service: DynamicDns | None) -> DynamicDnsStat
 
 
 @finds(ConditionKind("dynamic_dns_failed", "check_dynamic_dns", "settings/network"))
-def _failure(context: AdminContext, is_reported: bool) -> Details:
+def _failure(context: NodeContext, is_reported: bool) -> Details:
     if service := context.services.find(DYNAMIC_DNS):
         reason = service.error if service.loaded is None else service.loaded.problem()
         if reason is not None:

@@ -18,6 +18,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from functools import partial
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import ContentGone, InvalidArgument, NoSuchKey, NoSuchVersion
 from garage_lite.core.ids import BLOCK_HASH_BYTES, BlockHash, BucketId
 from garage_lite.core.limits import KIB, STORED_KEY_BYTES_MAX
@@ -26,13 +27,12 @@ from garage_lite.core.model.rowkeys import Table, after_prefix, in_bucket
 from garage_lite.core.net.rpc.session import RpcReply
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from garage_lite.web.admin.protocol.context import AdminContext
 
 PAGE_BYTES: Final = 256 * KIB
 """A page ends with the row that reaches this size."""
 
 
-def export_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaitable[Any]]]:
+def export_operations(context: NodeContext) -> dict[str, Callable[[Any], Awaitable[Any]]]:
     """Return each operation by name as a function of its parameters."""
     return {
         "export/bucket": partial(_bucket, context),
@@ -42,14 +42,14 @@ def export_operations(context: AdminContext) -> dict[str, Callable[[Any], Awaita
     }
 
 
-async def _bucket(context: AdminContext, parameters: Any) -> bytes:
+async def _bucket(context: NodeContext, parameters: Any) -> bytes:
     match parameters:
         case [bytes() as bucket, *_]:
             return context.catalog.bucket_by_id(BucketId(bucket)).encode()
     raise InvalidArgument("expected a bucket id")
 
 
-async def _rows(context: AdminContext, parameters: Any) -> list[Any]:
+async def _rows(context: NodeContext, parameters: Any) -> list[Any]:
     match parameters:
         case [bytes() as bucket, bytes() as start, *_]:
             prefix = in_bucket(Table.OBJECT, context.catalog.bucket_by_id(BucketId(bucket)).id)
@@ -67,7 +67,7 @@ async def _rows(context: AdminContext, parameters: Any) -> list[Any]:
     return [rows, None]
 
 
-async def _read(objects: Objects, context: AdminContext, parameters: Any) -> RpcReply | None:
+async def _read(objects: Objects, context: NodeContext, parameters: Any) -> RpcReply | None:
     match parameters:
         case [bytes() as bucket, bytes() as key, str() | None as version_id, secret, *_] if (
             0 < len(key) <= STORED_KEY_BYTES_MAX
@@ -92,7 +92,7 @@ async def _read(objects: Objects, context: AdminContext, parameters: Any) -> Rpc
     return RpcReply([list(version.timestamp), version.encode()], content)
 
 
-async def _block(context: AdminContext, parameters: Any) -> RpcReply:
+async def _block(context: NodeContext, parameters: Any) -> RpcReply:
     match parameters:
         case [bytes() as block, *_] if len(block) == BLOCK_HASH_BYTES:
             content = await context.storage.blocks.get(BlockHash(block))

@@ -6,14 +6,15 @@ import asyncio
 import contextlib
 from typing import Final, Literal
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import NodeError
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
 lazy from garage_lite.services.friends.codes import decode
@@ -42,19 +43,19 @@ _INVITATION_SECONDS_MAX: Final = 30 * 24 * 3600
 _STATUS_SECONDS: Final = 5.0
 
 
-async def _friends(context: AdminContext) -> Friends:
-    return await context.services.require(FRIENDS).get()
+async def _friends(context: NodeContext) -> Friends:
+    return await available(context.services.find(FRIENDS)).get()
 
 
 @reads(ops.ListFriends, refresh=False)
-async def list_friends(context: AdminContext, request: None) -> list[Friend]:
-    friends = await context.services.require(FRIENDS).existing()
+async def list_friends(context: NodeContext, request: None) -> list[Friend]:
+    friends = await available(context.services.find(FRIENDS)).existing()
     found = sorted(friends.by_name.items()) if friends else []
     return await asyncio.gather(*(_friend_json(context, each) for _, each in found))
 
 
 @changes(ops.InviteFriend, password=True)
-async def invite(context: AdminContext, request: InviteFriendRequest) -> InviteFriendResponse:
+async def invite(context: NodeContext, request: InviteFriendRequest) -> InviteFriendResponse:
     """An unused invitation ends when the same name is invited again, or the box is restored."""
     text, space = request["name"], request["space"]
     seconds = request.get("expiresInSecs")
@@ -74,7 +75,7 @@ async def invite(context: AdminContext, request: InviteFriendRequest) -> InviteF
 
 
 @changes(ops.AddFriend, password=True)
-async def add(context: AdminContext, request: AddFriendRequest) -> Friend:
+async def add(context: NodeContext, request: AddFriendRequest) -> Friend:
     text, name = request["code"], request.get("name")
     space = request.get("space") or 0
     friends = await _friends(context)
@@ -87,7 +88,7 @@ async def add(context: AdminContext, request: AddFriendRequest) -> Friend:
 
 
 @changes(ops.RemoveFriend, password=True)
-async def remove(context: AdminContext, request: RemoveFriendRequest) -> RemoveFriendResponse:
+async def remove(context: NodeContext, request: RemoveFriendRequest) -> RemoveFriendResponse:
     text, delete_backup = request["name"], bool(request.get("deleteBackup"))
     friends = await _friends(context)
     friendship = friends.named(text)
@@ -103,14 +104,14 @@ async def remove(context: AdminContext, request: RemoveFriendRequest) -> RemoveF
 
 @changes(ops.GetFriendRecoveryCode, password=True, refresh=False)
 async def get_recovery_code(
-    context: AdminContext, request: GetFriendRecoveryCodeRequest
+    context: NodeContext, request: GetFriendRecoveryCodeRequest
 ) -> GetFriendRecoveryCodeResponse:
     name = request["name"]
     return {"recoveryCode": (await _friends(context)).recovery_code(name).encode()}
 
 
 @changes(ops.ImportFriendBackup, password=True, refresh=False)
-async def import_backup(context: AdminContext, request: ImportFriendBackupRequest) -> Friend:
+async def import_backup(context: NodeContext, request: ImportFriendBackupRequest) -> Friend:
     name, folder = request["name"], request["folder"]
     friends = await _friends(context)
     await friends.start_import(name, folder)
@@ -118,7 +119,7 @@ async def import_backup(context: AdminContext, request: ImportFriendBackupReques
 
 
 @changes(ops.ExportFriendBackup, password=True, refresh=False)
-async def export_backup(context: AdminContext, request: ExportFriendBackupRequest) -> Friend:
+async def export_backup(context: NodeContext, request: ExportFriendBackupRequest) -> Friend:
     name, folder = request["name"], request["folder"]
     friends = await _friends(context)
     await friends.start_export(name, folder)
@@ -126,7 +127,7 @@ async def export_backup(context: AdminContext, request: ExportFriendBackupReques
 
 
 @changes(ops.CancelFriendCopy, password=False, refresh=False)
-async def cancel_copy(context: AdminContext, request: CancelFriendCopyRequest) -> Friend:
+async def cancel_copy(context: NodeContext, request: CancelFriendCopyRequest) -> Friend:
     name = request["name"]
     friends = await _friends(context)
     friendship = friends.named(name)
@@ -141,7 +142,7 @@ async def cancel_copy(context: AdminContext, request: CancelFriendCopyRequest) -
     return await _friend_json(context, friendship)
 
 
-async def _friend_json(context: AdminContext, friendship: Friendship) -> Friend:
+async def _friend_json(context: NodeContext, friendship: Friendship) -> Friend:
     friend, links = friendship.friend, friendship.links
     copies = (await _friends(context)).copies
     state: Literal["invited", "expired", "online", "offline"]

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import aiohttp
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.model.notifications.events import Event
 from garage_lite.core.model.notifications.messages import event_message, trial_message
@@ -18,7 +19,6 @@ from garage_lite.core.workers.notifications import (
     TargetBusy,
 )
 from garage_lite.services.alerts.webhook import NotSent, post_body, webhook_session
-from garage_lite.web.admin.protocol.context import AdminContext
 
 _INVALID: Final = (400, 413, 422)
 _UNAVAILABLE: Final = (408, 425, 429, 502, 503, 504)
@@ -27,7 +27,7 @@ LAG_SECONDS: Final = 300
 """Age of a queued event that raises a condition."""
 
 
-async def deliver_events(context: AdminContext) -> None:
+async def deliver_events(context: NodeContext) -> None:
     """Deliver this node's queued events until cancelled."""
     async with webhook_session() as session:
 
@@ -46,7 +46,7 @@ async def deliver_events(context: AdminContext) -> None:
         await EventDelivery(context.storage.events, context.catalog, context.clock, send).run()
 
 
-async def send_test(context: AdminContext, target: Mapping[str, Any]) -> None:
+async def send_test(context: NodeContext, target: Mapping[str, Any]) -> None:
     """Send a test message, bypassing the queue. Raises NotSent."""
     async with webhook_session() as session:
         await _post(
@@ -62,14 +62,14 @@ async def _post(session: aiohttp.ClientSession, target: Mapping[str, Any], messa
 
 
 @finds(ConditionKind("notifications_late", "check_target", "settings/alerts"))
-def _late(context: AdminContext, is_reported: bool) -> Details:
+def _late(context: NodeContext, is_reported: bool) -> Details:
     queues, _ = context.storage.events.summary()
     if late := [each.target for each in queues if each.lag_seconds >= LAG_SECONDS]:
         yield {"targets": ", ".join(late)}
 
 
 @finds(ConditionKind("notifications_dropped", "check_target", is_momentary=True))
-def _dropped(context: AdminContext, is_reported: bool) -> Details:
+def _dropped(context: NodeContext, is_reported: bool) -> Details:
     _, count = context.storage.events.summary()
     if count:
         yield {"count": count}

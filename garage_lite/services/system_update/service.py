@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.disk.fs.atomic import write_and_rename
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.kinds import ConditionKind, Detail
@@ -30,7 +31,6 @@ from garage_lite.system import offset_ms
 from garage_lite.updates import package
 from garage_lite.updates.program import own_architecture, running_kernel
 from garage_lite.updates.settings import load_settings
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import format_optional_date
 lazy from garage_lite.web.admin.api.updates import SystemUpdateStatus
 
@@ -53,7 +53,7 @@ class SystemUpdates:
         clock: Clock,
         entropy: Entropy,
         privileged: PrivilegedClient,
-        node: Callable[[], AdminContext | None],
+        node: Callable[[], NodeContext | None],
         is_box_busy: Callable[[], bool],
         root: str,
     ) -> None:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from aiohttp import web
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import BadRequest, NoSuchBucket
 from garage_lite.core.store.host_names import find_site
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.site.host import bucket_name, domain_of, site_aliases
 
 
-async def check_domain(context: AdminContext, request: web.BaseRequest) -> str:
+async def check_domain(context: NodeContext, request: web.BaseRequest) -> str:
     """Return the response text for a domain that is served. Raises AdminError for any other
     domain."""
     domains = request.query.getall("domain", [])
@@ -26,7 +26,7 @@ async def check_domain(context: AdminContext, request: web.BaseRequest) -> str:
     return f"Domain '{domains[0]}' is managed by Garage"
 
 
-async def is_served(context: AdminContext, text: str) -> bool:
+async def is_served(context: NodeContext, text: str) -> bool:
     """Return whether the domain addresses a bucket on the S3 port, or a website. Raises
     QuorumNotReached."""
     if ":" in text:

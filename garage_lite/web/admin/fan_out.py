@@ -13,12 +13,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.text.coded import shortened, with_codes
 from garage_lite.web.admin.api import Signature
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 lazy from garage_lite.web.admin.api.common import MultiResponse
 
@@ -33,7 +33,7 @@ class _Failure:
         self.message = message
 
 
-def matching_nodes(context: AdminContext, text: str) -> list[NodeId]:
+def matching_nodes(context: NodeContext, text: str) -> list[NodeId]:
     """Return the nodes selected by "self", "*" or an id prefix. Raises AdminError."""
     if text == "self":
         return [context.facts.node]
@@ -49,7 +49,7 @@ def matching_nodes(context: AdminContext, text: str) -> list[NodeId]:
 
 
 async def on_nodes[Request, Response](
-    context: AdminContext,
+    context: NodeContext,
     operation: Signature[Request, Response],
     targets: Sequence[NodeId],
     here: Callable[[], Awaitable[Response]],
@@ -84,7 +84,7 @@ async def on_nodes[Request, Response](
 
 
 async def _call_remote[Request, Response](
-    context: AdminContext,
+    context: NodeContext,
     target: NodeId,
     operation: Signature[Request, Response],
     body: object,

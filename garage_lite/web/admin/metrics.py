@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import MIRROR_STATES
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.options import MetadataStatus
@@ -27,7 +29,7 @@ from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.disks import as_shown
 from garage_lite.web.admin.prometheus import Exposition, Sample
-from garage_lite.web.admin.protocol.context import MIRROR_STATES, SYSTEM_UPDATES, AdminContext
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 lazy from garage_lite.core.store.objects.website_cache import WebsiteCache
 
 _LISTENERS: Final = {
@@ -41,7 +43,7 @@ _VOLUMES: Final = {"data": "dataPartition", "metadata": "metadataPartition"}
 
 @dataclass(frozen=True, slots=True)
 class MetricSources:
-    """Sources of metrics that are not in AdminContext."""
+    """Sources of metrics that are not in NodeContext."""
 
     replication_factor: int
     compression_level: int | None
@@ -56,7 +58,7 @@ class MetricSources:
     website_cache: Callable[[], WebsiteCache | None] = lambda: None
 
 
-def metrics_text(context: AdminContext, sources: MetricSources) -> str:
+def metrics_text(context: NodeContext, sources: MetricSources) -> str:
     """Render all metrics in the Prometheus text format."""
     page = Exposition()
     _system(page, context, sources)
@@ -73,7 +75,7 @@ def metrics_text(context: AdminContext, sources: MetricSources) -> str:
     return page.text
 
 
-def _system(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
+def _system(page: Exposition, context: NodeContext, sources: MetricSources) -> None:
     facts, info = context.facts, sources.peer_status()
     sdk = {
         "service_name": "garage",
@@ -92,7 +94,7 @@ def _system(page: Exposition, context: AdminContext, sources: MetricSources) -> 
         page.gauges(f"garage_local_disk_{name}", f"Garage {key} disk space on each node", samples)
 
 
-def _cluster(page: Exposition, context: AdminContext) -> None:
+def _cluster(page: Exposition, context: NodeContext) -> None:
     found = health(context)
     for name, info, value in (
         ("healthy", "Whether all storage nodes are connected", found.status == "healthy"),
@@ -140,7 +142,7 @@ def _cluster(page: Exposition, context: AdminContext) -> None:
     )
 
 
-def _role_labels(context: AdminContext, node: NodeId) -> Mapping[str, str]:
+def _role_labels(context: NodeContext, node: NodeId) -> Mapping[str, str]:
     labels = {"id": node.hex()[:16]}
     role = context.layout.history.current.roles.get(node)
     if role is not None:
@@ -151,7 +153,7 @@ def _role_labels(context: AdminContext, node: NodeId) -> Mapping[str, str]:
     return labels
 
 
-def _seen_ago(context: AdminContext, node: NodeId) -> int | None:
+def _seen_ago(context: NodeContext, node: NodeId) -> int | None:
     """Return the seconds since the node was last connected, or None if it has not been connected
     since this node started."""
     if node in context.up:
@@ -161,7 +163,7 @@ def _seen_ago(context: AdminContext, node: NodeId) -> int | None:
     return None if seen is None else int(seen)
 
 
-def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
+def _blocks(page: Exposition, context: NodeContext, sources: MetricSources) -> None:
     files, resync, budget = context.blocks.files, context.workers.resync, context.storage.budget
     rows = context.metadata.status().rows_by_table
     for name, info, value in (
@@ -230,7 +232,7 @@ def _blocks(page: Exposition, context: AdminContext, sources: MetricSources) -> 
     page.histogram("block_write_duration", "Duration of block write operations", writes)
 
 
-def _rpc(page: Exposition, context: AdminContext) -> None:
+def _rpc(page: Exposition, context: NodeContext) -> None:
     counts = context.cluster.counts
     here = {"from": context.facts.node.hex()[:16]}
     page.calls("rpc_request_counter", "Number of RPC requests emitted", counts.durations, here)
@@ -250,7 +252,7 @@ def _rpc(page: Exposition, context: AdminContext) -> None:
     page.histogram("rpc_duration", "Duration of RPC calls", counts.durations, here)
 
 
-def _tables(page: Exposition, context: AdminContext) -> None:
+def _tables(page: Exposition, context: NodeContext) -> None:
     counts = context.storage.tables.rows.counts
     rows = context.metadata.status().rows_by_table
     page.gauges("table_size", "Number of items in table (estimate)", _by_table(rows))
@@ -303,7 +305,7 @@ def _by_table(rows: Mapping[int, int]) -> Iterator[Sample]:
         yield {"table_name": name}, rows.get(table, 0)
 
 
-def _garage_lite_metrics(page: Exposition, context: AdminContext, sources: MetricSources) -> None:
+def _garage_lite_metrics(page: Exposition, context: NodeContext, sources: MetricSources) -> None:
     """Add the metrics that are specific to Garage Lite. Units are seconds and bytes."""
     metadata, status = context.metadata, context.metadata.status()
     commits = metadata.commits
@@ -380,7 +382,7 @@ def _parity(page: Exposition, status: MetadataStatus) -> None:
     page.gauge("garage_lite_segments_without_parity", info, status.sstables_without_parity)
 
 
-def _losses(page: Exposition, context: AdminContext) -> None:
+def _losses(page: Exposition, context: NodeContext) -> None:
     losses = {loss.kind for loss in reportable(context.workers.losses.tracker.record.open)}
     page.gauges(
         "garage_lite_unaccepted_loss",
@@ -389,7 +391,7 @@ def _losses(page: Exposition, context: AdminContext) -> None:
     )
 
 
-def _disks(page: Exposition, context: AdminContext) -> None:
+def _disks(page: Exposition, context: NodeContext) -> None:
     groups = [({"path": group[0].path}, group) for group in context.disks.grouped()]
     shown = [as_shown(context, each) for each in context.disks.statuses()]
     page.gauges(
@@ -414,7 +416,7 @@ def _disks(page: Exposition, context: AdminContext) -> None:
     )
 
 
-def _budgets(page: Exposition, context: AdminContext) -> None:
+def _budgets(page: Exposition, context: NodeContext) -> None:
     service = context.storage.blocks.service
     shares: dict[str, MemoryBudget | ByteSemaphore] = {
         "bodies": context.storage.budget,
@@ -433,7 +435,7 @@ def _budgets(page: Exposition, context: AdminContext) -> None:
         page.gauges(f"garage_lite_{name}", info, samples)
 
 
-def _backups(page: Exposition, context: AdminContext) -> None:
+def _backups(page: Exposition, context: NodeContext) -> None:
     record = BackupRecord() if context.backups is None else context.backups.record
     now_ms, good = context.clock.now_ms(), record.last_good
     times: list[Sample] = []
@@ -470,7 +472,7 @@ def _backups(page: Exposition, context: AdminContext) -> None:
     )
 
 
-def _system_updates(page: Exposition, context: AdminContext) -> None:
+def _system_updates(page: Exposition, context: NodeContext) -> None:
     system = context.services.find(SYSTEM_UPDATES)
     problems = system.problems() if system else {}
     page.samples(
@@ -481,7 +483,7 @@ def _system_updates(page: Exposition, context: AdminContext) -> None:
     )
 
 
-def _mirrors(page: Exposition, context: AdminContext) -> None:
+def _mirrors(page: Exposition, context: NodeContext) -> None:
     service = context.services.find(MIRROR_STATES)
     mirrors = service and service.loaded
     figures = mirrors.figures(context.clock.now_ms()) if mirrors else {}
@@ -499,7 +501,7 @@ def _mirrors(page: Exposition, context: AdminContext) -> None:
     add("mirror_failed_runs", "Failed runs since the last complete one", failed)
 
 
-def _notifications(page: Exposition, context: AdminContext) -> None:
+def _notifications(page: Exposition, context: NodeContext) -> None:
     events = context.storage.events
     queues, dropped = events.summary()
     targets = context.catalog.setting(TARGETS) or {}

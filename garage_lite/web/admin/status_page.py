@@ -13,6 +13,7 @@ from hashlib import sha256
 from html import escape
 from typing import Final
 
+from garage_lite.context.node import DiskSpace, NodeContext
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.notices import NoticeKind
 from garage_lite.core.workers.runtime.runner import WorkerStatus
@@ -21,7 +22,6 @@ from garage_lite.web.admin.handlers.durability import zone_warning_text, zone_wa
 from garage_lite.web.admin.handlers.event_messages import notice_text, sentence_of
 from garage_lite.web.admin.handlers.health_reports import cluster_state
 from garage_lite.web.admin.handlers.statistics import stored_totals
-from garage_lite.web.admin.protocol.context import AdminContext, DiskSpace
 from garage_lite.web.i18n import size_text, translate
 from garage_lite.web.server_messages import translate_message
 
@@ -59,7 +59,7 @@ CONTENT_SECURITY_POLICY: Final = (
 )
 
 
-async def status_page(context: AdminContext, language: str) -> str:
+async def status_page(context: NodeContext, language: str) -> str:
     """Render the complete HTML document."""
     tone, sentence, remarks = await health_summary(context, language)
     listed = "".join(f"<li>{escape(remark)}</li>" for remark in remarks)
@@ -81,7 +81,7 @@ async def status_page(context: AdminContext, language: str) -> str:
 
 
 async def health_summary(
-    context: AdminContext, language: str = "en"
+    context: NodeContext, language: str = "en"
 ) -> tuple[str, str, Sequence[str]]:
     """Return the node's health: "good", "warn" or "bad", a one-sentence summary, and the problems
     that need attention. Anyone may load the page, so it sends no request to other nodes."""
@@ -119,7 +119,7 @@ def _label(language: str, key: str, **values: object) -> str:
     return escape(translate(language, f"status.{key}", **values))
 
 
-def _node_rows(context: AdminContext, language: str) -> dict[str, str]:
+def _node_rows(context: NodeContext, language: str) -> dict[str, str]:
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
     rows = {
@@ -138,7 +138,7 @@ def _node_rows(context: AdminContext, language: str) -> dict[str, str]:
     return rows
 
 
-async def _stored_rows(context: AdminContext, language: str) -> dict[str, str]:
+async def _stored_rows(context: NodeContext, language: str) -> dict[str, str]:
     rows = {"buckets": str(len(context.catalog.buckets()))}
     totals = await stored_totals(context)
     rows["objects"] = f"{totals.objects} ({size_text(language, totals.total_bytes)})"

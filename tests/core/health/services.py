@@ -2,9 +2,9 @@
 
 from types import SimpleNamespace
 
+from garage_lite.context.services import Services
 from garage_lite.core.health.conditions import Observations
 from garage_lite.services import operations  # noqa: F401 - It declares the services' kinds.
-from garage_lite.web.admin.protocol.context import Services
 
 
 def context_with(services=(), queues=(), router_port=None):

@@ -2,9 +2,9 @@
 
 import asyncio
 
+from garage_lite.context.last_results import LastResults
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.health.disks import DiskRole
-from garage_lite.web.admin.protocol.context import LastResults
 from tests.sim.harness.files import SimFiles
 from tests.sim.harness.loop import SimClock, run
 

@@ -14,10 +14,10 @@ import pytest
 from blake3 import blake3
 
 from garage_lite import __version__
+from garage_lite.context.services import VOLTAGE
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.openapi import FILE, PATHS, document
-from garage_lite.web.admin.protocol.context import VOLTAGE
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body
 from tests.core.layout.build import GB

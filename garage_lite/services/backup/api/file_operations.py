@@ -9,6 +9,7 @@ import logging
 from functools import partial
 from typing import Final, cast
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.records import unpack
@@ -30,8 +31,7 @@ from garage_lite.web.admin.handlers.bucket_restore import (
     utc_offset_ms,
 )
 from garage_lite.web.admin.handlers.buckets import existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.services.backup.files.browsing import (
@@ -63,9 +63,9 @@ POLL_SECONDS: Final = 3.0
 """How long a request with `poll` waits for its listing."""
 
 
-async def continue_restores(context: AdminContext) -> None:
+async def continue_restores(context: NodeContext) -> None:
     """Start the file restores again that were running when the node stopped."""
-    backups = context.services.require(BACKUPS)
+    backups = available(context.services.find(BACKUPS))
     if not backups.record.destinations:
         return
     jobs = await context.bucket_jobs.get()
@@ -88,7 +88,7 @@ def _generation_fields(
 
 
 @reads(ops.BrowseBackup, post=Body.WHOLE, refresh=False)
-async def browse(context: AdminContext, request: BrowseBackupRequest) -> BackupListing:
+async def browse(context: NodeContext, request: BrowseBackupRequest) -> BackupListing:
     destination, to_ms = _generation_fields(request)
     bucket, prefix = request.get("bucket"), request.get("prefix") or ""
     token = request.get("continuationToken") or ""
@@ -100,7 +100,7 @@ async def browse(context: AdminContext, request: BrowseBackupRequest) -> BackupL
     except ValueError:
         raise bad_request("The continuation token is not valid.") from None
     await import_in_thread("files.browsing")
-    backups = context.services.require(BACKUPS)
+    backups = available(context.services.find(BACKUPS))
     wanted = destination, to_ms, bucket, prefix, start, bool(request.get("history"))
     work = partial(_listing, backups, *wanted)
     found = await backups.listings.result(wanted, work, POLL_SECONDS if poll else None)
@@ -164,19 +164,17 @@ def _page_json(page: Page) -> BackupListing:
 
 
 @changes(ops.RestoreFromBackup, password=True)
-async def restore_files(context: AdminContext, request: RestoreFromBackupRequest) -> BackupRestore:
+async def restore_files(context: NodeContext, request: RestoreFromBackupRequest) -> BackupRestore:
     return await _start(context, request, preview=False)
 
 
 @reads(ops.PreviewBackupRestore, post=Body.WHOLE)
-async def preview_restore(
-    context: AdminContext, request: RestoreFromBackupRequest
-) -> BackupRestore:
+async def preview_restore(context: NodeContext, request: RestoreFromBackupRequest) -> BackupRestore:
     return await _start(context, request, preview=True)
 
 
 async def _start(
-    context: AdminContext, request: RestoreFromBackupRequest, *, preview: bool
+    context: NodeContext, request: RestoreFromBackupRequest, *, preview: bool
 ) -> BackupRestore:
     destination, to_ms = _generation_fields(request)
     source, target = request["bucket"], request["bucketId"]
@@ -186,7 +184,7 @@ async def _start(
         raise bad_request("Name a bucket.")
     if key == "" or (key and prefix):
         raise bad_request("Give either a key or a prefix, or neither for the whole bucket.")
-    backups, bucket = context.services.require(BACKUPS), existing_bucket(context, target)
+    backups, bucket = available(context.services.find(BACKUPS)), existing_bucket(context, target)
     if is_guest_bucket(bucket):
         raise bad_request("That bucket holds a friend's backup. Choose another.")
     address = (await backups.location(destination)).address
@@ -213,7 +211,7 @@ async def _start(
 
 @reads(ops.ListBackupRestores)
 async def list_restores(
-    context: AdminContext, request: ListBackupRestoresParameters
+    context: NodeContext, request: ListBackupRestoresParameters
 ) -> list[BackupRestore]:
     bucket = request.get("bucketId")
     wanted = None if bucket is None else existing_bucket(context, bucket).id
@@ -224,18 +222,18 @@ async def list_restores(
 
 @changes(ops.CancelBackupRestore, password=False)
 async def cancel_restore(
-    context: AdminContext, request: CancelBucketRestoreRequest
+    context: NodeContext, request: CancelBucketRestoreRequest
 ) -> BackupRestore:
     missing = "This node has no restore of this bucket with that id."
     return await _restore_json(context, await cancel_job(context, request, RESTORE_KIND, missing))
 
 
-async def _restore_json(context: AdminContext, report: BucketReport) -> BackupRestore:
+async def _restore_json(context: NodeContext, report: BucketReport) -> BackupRestore:
     status = job_json(report)
     job = cast("NodeFileRestore | None", (await context.bucket_jobs.get()).running(report))
     position = (job.current_report() if job else report).position
     address, to_ms = report.request["destination"], report.request.get("to_ms")
-    if report.can_continue and context.services.require(BACKUPS).record.find(address):
+    if report.can_continue and available(context.services.find(BACKUPS)).record.find(address):
         status["state"], status["error"] = "running", None  # The node is starting.
     generations = position.get("undo_generations") or position.get("generations", ())
     stored_progress = position.get("progress", {"phase": Phase.BACKUP})

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from typing import Final, Literal, cast
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
     BackupSchedule,
@@ -23,8 +25,7 @@ from garage_lite.services.backup.repository.retention import retention_json
 from garage_lite.services.backup.schedule.priorities import Kind
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.services.backup.files.job import NodeFileRestore
@@ -56,14 +57,14 @@ _JOBS: Final[dict[Kind, Literal["run", "verification", "check"]]] = {
 
 
 @reads(ops.GetBackupStatus, refresh=False)
-async def get_status(context: AdminContext, request: None) -> BackupStatus:
+async def get_status(context: NodeContext, request: None) -> BackupStatus:
     return _status(context)
 
 
 @changes(ops.SetBackupSchedule, password=True, refresh=False)
-async def set_schedule(context: AdminContext, request: SetBackupScheduleRequest) -> BackupStatus:
+async def set_schedule(context: NodeContext, request: SetBackupScheduleRequest) -> BackupStatus:
     """Add, change or replace a destination, or remove one or all."""
-    backups = context.services.require(BACKUPS)
+    backups = available(context.services.find(BACKUPS))
     folder, destination = request.get("folder"), request.get("destination")
     interval_s, options = request.get("intervalSeconds"), _options(request)
     force, remove = bool(request.get("force")), bool(request.get("remove"))
@@ -105,71 +106,71 @@ def _options(request: SetBackupScheduleRequest) -> ScheduleOptions:
 
 
 @changes(ops.StartBackup, body=Body.NONE, password=False, refresh=False)
-async def start(context: AdminContext, request: BackupSelection) -> BackupStatus:
-    backups, destination = context.services.require(BACKUPS), request.get("destination")
+async def start(context: NodeContext, request: BackupSelection) -> BackupStatus:
+    backups, destination = available(context.services.find(BACKUPS)), request.get("destination")
     backups.run_now(destination)
     await backups.save_requests()
     return _status(context)
 
 
 @changes(ops.VerifyBackup, body=Body.NONE, password=False, refresh=False)
-async def verify(context: AdminContext, request: BackupSelection) -> BackupStatus:
+async def verify(context: NodeContext, request: BackupSelection) -> BackupStatus:
     destination = request.get("destination")
-    context.services.require(BACKUPS).verify_now(destination)
-    await context.services.require(BACKUPS).save_requests()
+    available(context.services.find(BACKUPS)).verify_now(destination)
+    await available(context.services.find(BACKUPS)).save_requests()
     return _status(context)
 
 
 @changes(ops.PauseBackup, body=Body.NONE, password=False, refresh=False)
-async def pause(context: AdminContext, request: BackupSelection) -> BackupStatus:
-    await context.services.require(BACKUPS).set_paused(request.get("destination"), True)
+async def pause(context: NodeContext, request: BackupSelection) -> BackupStatus:
+    await available(context.services.find(BACKUPS)).set_paused(request.get("destination"), True)
     return _status(context)
 
 
 @changes(ops.ResumeBackup, body=Body.NONE, password=False, refresh=False)
-async def resume(context: AdminContext, request: BackupSelection) -> BackupStatus:
-    await context.services.require(BACKUPS).set_paused(request.get("destination"), False)
+async def resume(context: NodeContext, request: BackupSelection) -> BackupStatus:
+    await available(context.services.find(BACKUPS)).set_paused(request.get("destination"), False)
     return _status(context)
 
 
 @changes(ops.ConfirmBackupPassphrase, password=False, refresh=False)
 async def confirm_passphrase(
-    context: AdminContext, request: ConfirmBackupPassphraseRequest
+    context: NodeContext, request: ConfirmBackupPassphraseRequest
 ) -> BackupStatus:
     destination, typed = request["destination"], request["passphrase"]
-    await context.services.require(BACKUPS).confirm_passphrase(destination, typed)
+    await available(context.services.find(BACKUPS)).confirm_passphrase(destination, typed)
     return _status(context)
 
 
 @changes(ops.ChangeBackupPassphrase, password=True, refresh=False)
 async def change_passphrase(
-    context: AdminContext, request: ChangeBackupPassphraseRequest
+    context: NodeContext, request: ChangeBackupPassphraseRequest
 ) -> BackupStatus:
     destination, chosen = request["destination"], request.get("passphrase")
     generated = request.get("generatedPassphrase")
     if (chosen is None) == (generated is None):
         raise bad_request("Give either passphrase or generatedPassphrase.")
-    backups = context.services.require(BACKUPS)
+    backups = available(context.services.find(BACKUPS))
     await backups.change_passphrase(destination, chosen or generated or "", chosen is None)
     return _status(context)
 
 
 @changes(ops.EndTrialRestore, body=Body.NONE, password=True, refresh=False)
-async def end_trial(context: AdminContext, request: None) -> BackupStatus:
-    await context.services.require(BACKUPS).end_trial()
+async def end_trial(context: NodeContext, request: None) -> BackupStatus:
+    await available(context.services.find(BACKUPS)).end_trial()
     return _status(context)
 
 
 @reads(ops.ListBackupGenerations, refresh=False)
 async def list_generations(
-    context: AdminContext, request: ListBackupGenerationsParameters
+    context: NodeContext, request: ListBackupGenerationsParameters
 ) -> BackupGenerations:
     destination = request["destination"]
-    return await context.services.require(BACKUPS).generations(destination)
+    return await available(context.services.find(BACKUPS)).generations(destination)
 
 
-def _status(context: AdminContext) -> BackupStatus:
-    backups, now_ms = context.services.require(BACKUPS), context.clock.now_ms()
+def _status(context: NodeContext) -> BackupStatus:
+    backups, now_ms = available(context.services.find(BACKUPS)), context.clock.now_ms()
     destinations, good = backups.record.destinations, backups.record.last_good
     first = backups.record.schedule or next(iter(destinations), None)
     failures = [each.failure for each in destinations if each.failure]
@@ -199,8 +200,8 @@ def _status(context: AdminContext) -> BackupStatus:
     }
 
 
-def _destination(context: AdminContext, schedule: BackupSchedule, now_ms: int) -> BackupDestination:
-    backups = context.services.require(BACKUPS)
+def _destination(context: NodeContext, schedule: BackupSchedule, now_ms: int) -> BackupDestination:
+    backups = available(context.services.find(BACKUPS))
     address, good_ms = schedule.address, schedule.good_ms
     secrets, runner = backups.secrets.of(address), backups.dispatcher.runner(address)
     waiting = backups.dispatcher.obstacle(address)
@@ -238,9 +239,9 @@ def _destination(context: AdminContext, schedule: BackupSchedule, now_ms: int) -
     }
 
 
-def _restore(context: AdminContext, address: str) -> BackupDestinationRestore:
+def _restore(context: NodeContext, address: str) -> BackupDestinationRestore:
     """Describe the active file restore, or else the oldest one that is paused or waits."""
-    progress = context.services.require(BACKUPS).dispatcher.restore_progress(address)
+    progress = available(context.services.find(BACKUPS)).dispatcher.restore_progress(address)
     is_paused = False
     if progress is None and (jobs := context.bucket_jobs.loaded) is not None:
         for report in jobs.of(None, RESTORE_KIND):

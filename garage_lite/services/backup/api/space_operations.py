@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.health.backups import (
     AWAY_SECONDS_MAX,
     INTERVAL_SECONDS_DEFAULT,
@@ -9,7 +10,6 @@ from garage_lite.core.health.backups import (
     OldVersions,
 )
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, reads
 lazy from garage_lite.services.backup.left_out import (
@@ -31,7 +31,7 @@ lazy from garage_lite.web.admin.api.backup import (
 
 
 @reads(ops.GetBackupEstimate, post=Body.WHOLE)
-async def estimate(context: AdminContext, request: GetBackupEstimateRequest) -> BackupEstimate:
+async def estimate(context: NodeContext, request: GetBackupEstimateRequest) -> BackupEstimate:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
     address, changes = request.get("destination") or "", BucketChanges(request.get("leaveOut", ()))
     schedule = context.backups and context.backups.record.find(address)
@@ -55,7 +55,7 @@ async def estimate(context: AdminContext, request: GetBackupEstimateRequest) -> 
     }
 
 
-def named_buckets(context: AdminContext, ids: set[bytes]) -> list[BackupNamedBucket]:
+def named_buckets(context: NodeContext, ids: set[bytes]) -> list[BackupNamedBucket]:
     """Return the ids and present names of those of the buckets that still exist."""
     if not ids:
         return []
@@ -64,7 +64,7 @@ def named_buckets(context: AdminContext, ids: set[bytes]) -> list[BackupNamedBuc
 
 
 def space_json(
-    context: AdminContext, schedule: BackupSchedule, now_ms: int
+    context: NodeContext, schedule: BackupSchedule, now_ms: int
 ) -> BackupDestinationSpace:
     """Return these fields of a destination in GetBackupStatus."""
     versions, shortage = schedule.old_versions, schedule.shortage

@@ -7,6 +7,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
 from garage_lite.core.text.coded import code_of, coded
@@ -15,7 +17,7 @@ from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.privileged.protocol import Refused, Volume
 from garage_lite.services.transfer.importing.context import NO_SERVICE
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
+from garage_lite.web.admin.protocol.errors import available
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
 lazy from garage_lite.privileged.client import PrivilegedClient
@@ -48,15 +50,15 @@ PRIVILEGED: Final[ServiceKey[PrivilegedClient]] = ServiceKey()
 
 @changes(ops.ListImportSourceBuckets, password=False, refresh=False)
 async def list_source_buckets(
-    context: AdminContext, request: ListImportSourceBucketsRequest
+    context: NodeContext, request: ListImportSourceBucketsRequest
 ) -> ListImportSourceBucketsResponse:
     access = _access(request)
-    found = await (await context.services.require(IMPORTS).get()).probe(access, ())
+    found = await (await available(context.services.find(IMPORTS)).get()).probe(access, ())
     return {"url": found.access.url, "buckets": found.buckets}
 
 
 @changes(ops.StartImport, password=False, refresh=False)
-async def start_import(context: AdminContext, request: StartImportRequest) -> ImportReport:
+async def start_import(context: NodeContext, request: StartImportRequest) -> ImportReport:
     access, buckets = _access(request), request.get("buckets") or []
     options = ImportOptions(
         versions=bool(request.get("versions")),
@@ -64,18 +66,18 @@ async def start_import(context: AdminContext, request: StartImportRequest) -> Im
         ignore_etags=bool(request.get("ignoreEtags")),
         recheck=bool(request.get("recheck")),
     )
-    service = await context.services.require(IMPORTS).get()
+    service = await available(context.services.find(IMPORTS)).get()
     return _import_json(service, await service.start(access, buckets, options))
 
 
 @reads(ops.ListImportDisks, refresh=False)
-async def list_import_disks(context: AdminContext, request: None) -> ListImportDisksResponse:
+async def list_import_disks(context: NodeContext, request: None) -> ListImportDisksResponse:
     return {"disks": await _disks(context)}
 
 
 @changes(ops.StartFolderImport, password=False)
 async def start_folder_import(
-    context: AdminContext, request: StartFolderImportRequest
+    context: NodeContext, request: StartFolderImportRequest
 ) -> ImportReport:
     if reader := request.get("reader"):
         name, access = reader["name"], FolderAccess(reader["origin"], secret=reader["secret"])
@@ -90,21 +92,21 @@ async def start_folder_import(
         keep_both=bool(request.get("keepBoth")),
         check=bool(request.get("check")),
     )
-    service = await context.services.require(IMPORTS).get()
+    service = await available(context.services.find(IMPORTS)).get()
     record = await service.start_folder(name, access, trim(request["bucket"]), options)
     return _import_json(service, record)
 
 
 @changes(ops.StartSetAsideImport, password=False)
 async def start_set_aside_import(
-    context: AdminContext, request: StartSetAsideImportRequest
+    context: NodeContext, request: StartSetAsideImportRequest
 ) -> ImportReport:
-    service = await context.services.require(IMPORTS).get()
+    service = await available(context.services.find(IMPORTS)).get()
     record = await service.start_set_aside(request["name"], separate=bool(request.get("separate")))
     return _import_json(service, record)
 
 
-async def _disks(context: AdminContext) -> list[ImportDisk] | None:
+async def _disks(context: NodeContext) -> list[ImportDisk] | None:
     try:
         found = await (context.services.find(PRIVILEGED) or NO_SERVICE).call("list_import_volumes")
     except Refused as refused:
@@ -123,15 +125,15 @@ async def _disks(context: AdminContext) -> list[ImportDisk] | None:
 
 
 @reads(ops.ListImports, refresh=False)
-async def list_imports(context: AdminContext, request: None) -> list[ImportSummary]:
+async def list_imports(context: NodeContext, request: None) -> list[ImportSummary]:
     loader = context.services.find(IMPORTS)
     service = loader and await loader.existing()
     return [_summary_json(service, record) for record in service.records] if service else []
 
 
 @reads(ops.GetImport, refresh=False)
-async def get_import(context: AdminContext, request: GetImportParameters) -> ImportReport:
-    service = await context.services.require(IMPORTS).get()
+async def get_import(context: NodeContext, request: GetImportParameters) -> ImportReport:
+    service = await available(context.services.find(IMPORTS)).get()
     report = _import_json(service, service.find(request["id"]))
     if (offset := request.get("listOffset")) is not None:
         report["listText"], report["listNext"] = await service.read_list(request["id"], offset)
@@ -139,8 +141,8 @@ async def get_import(context: AdminContext, request: GetImportParameters) -> Imp
 
 
 @changes(ops.CancelImport, password=False, refresh=False)
-async def cancel_import(context: AdminContext, request: CancelImportRequest) -> ImportReport:
-    service = await context.services.require(IMPORTS).get()
+async def cancel_import(context: NodeContext, request: CancelImportRequest) -> ImportReport:
+    service = await available(context.services.find(IMPORTS)).get()
     return _import_json(service, await service.cancel(request["id"]))
 
 
@@ -253,6 +255,6 @@ def _notes_json(notes: Iterable[tuple[str, str]]) -> list[ImportSettingNote]:
 
 
 @finds(ConditionKind("import_waiting", "check_import"))
-def _long_wait(context: AdminContext, is_reported: bool) -> Details:
+def _long_wait(context: NodeContext, is_reported: bool) -> Details:
     if (imports := context.services.find(IMPORTS)) and imports.loaded:
         yield from long_outage(imports.loaded.outage(), is_reported)

@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import Any, Final, Literal
 from urllib.parse import unquote
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.ids import BucketId
 from garage_lite.core.text.coded import shortened
 from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
 lazy from garage_lite.core.workers.runtime.lazy import Lazy
@@ -65,7 +66,7 @@ def _endpoint_options(request: api.CreateMirrorRequest | api.UpdateMirrorRequest
 
 
 @reads(ops.ListMirrors)
-async def list_mirrors(context: AdminContext, request: None) -> api.MirrorList:
+async def list_mirrors(context: NodeContext, request: None) -> api.MirrorList:
     loader = context.services.find(MIRRORS)
     mirrors = None if loader is None else await loader.existing()
     if mirrors is None:
@@ -78,8 +79,8 @@ async def list_mirrors(context: AdminContext, request: None) -> api.MirrorList:
 
 
 @changes(ops.CreateMirror, password=False)
-async def create_mirror(context: AdminContext, request: api.CreateMirrorRequest) -> api.Mirror:
-    mirrors = await context.services.require(MIRRORS).get()
+async def create_mirror(context: NodeContext, request: api.CreateMirrorRequest) -> api.Mirror:
+    mirrors = await available(context.services.find(MIRRORS)).get()
     bucket_id, name = request["bucketId"].lower(), request.get("name")
     url, path = split_url(request["url"])
     options, endpoint = _options(request), _endpoint_options(request)
@@ -99,25 +100,25 @@ async def create_mirror(context: AdminContext, request: api.CreateMirrorRequest)
 
 
 @changes(ops.UpdateMirror, password=False)
-async def update_mirror(context: AdminContext, request: api.UpdateMirrorRequest) -> api.Mirror:
-    mirrors = await context.services.require(MIRRORS).get()
+async def update_mirror(context: NodeContext, request: api.UpdateMirrorRequest) -> api.Mirror:
+    mirrors = await available(context.services.find(MIRRORS)).get()
     name, options, endpoint = request["name"], _options(request), _endpoint_options(request)
     return _status(context, await mirrors.update(name, options, endpoint))
 
 
 @changes(ops.StartMirror, password=False)
-async def start_mirror(context: AdminContext, request: api.MirrorName) -> api.Mirror:
-    mirrors = await context.services.require(MIRRORS).get()
+async def start_mirror(context: NodeContext, request: api.MirrorName) -> api.Mirror:
+    mirrors = await available(context.services.find(MIRRORS)).get()
     return _status(context, mirrors.run_now(request["name"]))
 
 
 @changes(ops.DeleteMirror, password=False, refresh=False)
-async def delete_mirror(context: AdminContext, request: api.MirrorName) -> api.DeleteMirrorResponse:
-    mirrors = await context.services.require(MIRRORS).get()
+async def delete_mirror(context: NodeContext, request: api.MirrorName) -> api.DeleteMirrorResponse:
+    mirrors = await available(context.services.find(MIRRORS)).get()
     return {"unfinishedUploads": await mirrors.remove(request["name"])}
 
 
-def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
+def _bucket_name(context: NodeContext, bucket_id: str) -> str | None:
     """Return a global alias or else the short id, or None if the bucket does not exist."""
     try:
         bucket = context.catalog.bucket_by_id(BucketId(bytes.fromhex(bucket_id)))
@@ -127,7 +128,7 @@ def _bucket_name(context: AdminContext, bucket_id: str) -> str | None:
     return min(aliases, default=bucket_id[:16])
 
 
-def _status(context: AdminContext, mirror: Mirror) -> api.Mirror:
+def _status(context: NodeContext, mirror: Mirror) -> api.Mirror:
     record, settings = mirror.record, mirror.record.settings
     now_ms = context.clock.now_ms()
     next_ms = record.next_run_ms(now_ms)
@@ -193,7 +194,7 @@ def _run(run: Run) -> api.MirrorReport:
 
 
 @finds(ConditionKind("mirror_behind", "check_mirror", "buckets/transfer"))
-def _behind(context: AdminContext, is_reported: bool) -> Details:
+def _behind(context: NodeContext, is_reported: bool) -> Details:
     if (mirrors := context.services.find(MIRRORS)) and mirrors.error:
         yield {"targets": "*", "reason": shortened(mirrors.error, 300)}
     elif mirrors and mirrors.loaded and (behind := mirrors.loaded.behind()):

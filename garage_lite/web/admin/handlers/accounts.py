@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import Account, Level
@@ -23,7 +25,6 @@ from garage_lite.web.admin.handlers.access_keys import (
     read_policy,
 )
 from garage_lite.web.admin.handlers.buckets import existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Authorize, changes, reads
@@ -51,18 +52,18 @@ _FULL_ACCESS: Final = "CreateAdminToken"
 
 
 @reads(ops.ListAccounts)
-async def list_accounts(context: AdminContext, request: None) -> list[AccountInfo]:
+async def list_accounts(context: NodeContext, request: None) -> list[AccountInfo]:
     return [_summary(context, each) async for each in yielding(context.catalog.accounts(), 10)]
 
 
 @reads(ops.GetAccountInfo)
-async def get_account(context: AdminContext, request: GetAccountInfoParameters) -> AccountInfo:
+async def get_account(context: NodeContext, request: GetAccountInfoParameters) -> AccountInfo:
     return await account_json(context, context.accounts.find(request["name"]))
 
 
 @changes(ops.CreateAccount, password=True)
 async def create_account(
-    context: AdminContext, request: CreateAccountRequest, authorize: Authorize
+    context: NodeContext, request: CreateAccountRequest, authorize: Authorize
 ) -> AccountInfo:
     name, is_admin = request["name"], bool(request.get("administrator"))
     settings, space = _settings(context, request, None), request.get("space")
@@ -98,7 +99,7 @@ def _switch(fields: Mapping[str, Any]) -> str | None:
 
 @changes(ops.UpdateAccount, password=False, audit_variant=_switch)
 async def update_account(
-    context: AdminContext, request: UpdateAccountRequest, authorize: Authorize
+    context: NodeContext, request: UpdateAccountRequest, authorize: Authorize
 ) -> AccountInfo:
     account = context.accounts.find(request["name"])
     settings = _settings(context, request, account)
@@ -110,7 +111,7 @@ async def update_account(
 
 
 def _settings(
-    context: AdminContext, request: UpdateAccountRequest, old: Account | None
+    context: NodeContext, request: UpdateAccountRequest, old: Account | None
 ) -> dict[str, Any]:
     """Return the settings that the request changes, as keyword arguments of `Accounts.set`."""
     flags = {"disabled": request.get("disabled"), "creates_buckets": request.get("createBucket")}
@@ -126,7 +127,7 @@ def _settings(
 
 @changes(ops.SetAccountAdministrator, password=True)
 async def set_administrator(
-    context: AdminContext, request: SetAccountAdministratorRequest, authorize: Authorize
+    context: NodeContext, request: SetAccountAdministratorRequest, authorize: Authorize
 ) -> AccountInfo:
     enabled, account = request["enabled"], context.accounts.find(request["name"])
     await authorize(_FULL_ACCESS)
@@ -135,7 +136,7 @@ async def set_administrator(
 
 @changes(ops.ResetAccount, password=True)
 async def reset_account(
-    context: AdminContext, request: ResetAccountRequest, authorize: Authorize
+    context: NodeContext, request: ResetAccountRequest, authorize: Authorize
 ) -> AccountInfo:
     """Remove the password and the second factor, and create a link that sets a new password."""
     account, accounts = context.accounts.find(request["name"]), context.accounts
@@ -148,7 +149,7 @@ async def reset_account(
 
 @changes(ops.EndAccountLogins, password=False)
 async def end_logins(
-    context: AdminContext, request: EndAccountLoginsRequest, authorize: Authorize
+    context: NodeContext, request: EndAccountLoginsRequest, authorize: Authorize
 ) -> AccountInfo:
     account = context.accounts.find(request["name"])
     if account.is_admin:
@@ -157,12 +158,12 @@ async def end_logins(
 
 
 @changes(ops.DeleteAccount, password=True)
-async def delete_account(context: AdminContext, request: DeleteAccountRequest) -> None:
+async def delete_account(context: NodeContext, request: DeleteAccountRequest) -> None:
     await context.accounts.delete(context.accounts.find(request["name"]))
 
 
 @changes(ops.AllowBucketAccount, password=False)
-async def allow_account(context: AdminContext, request: AllowBucketAccountRequest) -> AccountInfo:
+async def allow_account(context: NodeContext, request: AllowBucketAccountRequest) -> AccountInfo:
     keeps, exact = request.get("permanentDelete") is False, bool(request.get("exact"))
     account, bucket, folder, level = await _grant(context, request, exact=exact, lists=True)
     if keeps and level is Level.OWNER:
@@ -174,14 +175,14 @@ async def allow_account(context: AdminContext, request: AllowBucketAccountReques
 
 
 @changes(ops.DenyBucketAccount, password=False)
-async def deny_account(context: AdminContext, request: DenyBucketAccountRequest) -> AccountInfo:
+async def deny_account(context: NodeContext, request: DenyBucketAccountRequest) -> AccountInfo:
     exact = bool(request.get("exact"))
     grant = await _grant(context, request, exact=exact, lists=False)
     return await account_json(context, await context.accounts.deny(*grant, exact=exact))
 
 
 async def _grant(
-    context: AdminContext,
+    context: NodeContext,
     request: AllowBucketAccountRequest | DenyBucketAccountRequest,
     *,
     exact: bool,
@@ -202,7 +203,7 @@ async def _grant(
     return account, bucket.id, folder, Level(level or Level.READ)
 
 
-async def _with_invitation(context: AdminContext, account: Account, code: str) -> AccountInfo:
+async def _with_invitation(context: NodeContext, account: Account, code: str) -> AccountInfo:
     path = f"{WELCOME_PATH}?code={code}"
     public = base = None if context.domain is None else context.domain.console_url()
     if base is None and (find_url := context.services.find(CONSOLE_URL)) is not None:
@@ -226,7 +227,7 @@ def _grant_json(bucket: Bucket, folder: str, level: Level) -> AccountGrant:
     return shown
 
 
-def _summary(context: AdminContext, account: Account) -> AccountInfo:
+def _summary(context: NodeContext, account: Account) -> AccountInfo:
     settings, grants = account.settings, []
     for grant in account.grants():
         with suppress(NoSuchBucket):
@@ -249,7 +250,7 @@ def _summary(context: AdminContext, account: Account) -> AccountInfo:
     }
 
 
-async def account_json(context: AdminContext, account: Account) -> AccountInfo:
+async def account_json(context: NodeContext, account: Account) -> AccountInfo:
     """`usedBytes` is null if too few nodes respond to tell."""
     storage, used = context.storage, None
     with suppress(Unavailable):

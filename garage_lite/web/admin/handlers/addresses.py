@@ -7,9 +7,9 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import changes, reads
 from garage_lite.web.site.host import ascii_name
@@ -21,29 +21,29 @@ _VPN_SETTING: Final = "public-endpoint-vpn"
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
-def public_s3_url(context: AdminContext) -> str | None:
+def public_s3_url(context: NodeContext) -> str | None:
     """Return `public_endpoint`, or else the proxy's address, or else the domain's if it works."""
     own = None if context.domain is None else context.domain.s3_url()
     proxy: str | None = context.catalog.setting(PROXY_SETTING)
     return context.facts.s3_endpoint or proxy or own
 
 
-def is_set_as_vpn(context: AdminContext, url: str | None) -> bool:
+def is_set_as_vpn(context: NodeContext, url: str | None) -> bool:
     return url is not None and url == context.catalog.setting(_VPN_SETTING)
 
 
-def public_site_url(context: AdminContext, alias: str) -> str | None:
+def public_site_url(context: NodeContext, alias: str) -> str | None:
     """Return the address of a website bucket under this node's domain, if it works."""
     return None if context.domain is None else context.domain.site_url(alias)
 
 
 @reads(ops.GetPublicAddresses, refresh=False)
-async def get_addresses(context: AdminContext, request: None) -> PublicAddresses:
+async def get_addresses(context: NodeContext, request: None) -> PublicAddresses:
     return _addresses_json(context)
 
 
 @changes(ops.SetPublicEndpoint, password=False, refresh=False)
-async def set_endpoint(context: AdminContext, request: SetPublicEndpointRequest) -> PublicAddresses:
+async def set_endpoint(context: NodeContext, request: SetPublicEndpointRequest) -> PublicAddresses:
     """Set the S3 address of the owner's proxy or VPN for the cluster. An empty URL removes it."""
     text = trim(request["url"])
     url = parse_endpoint(text) if text else None
@@ -53,7 +53,7 @@ async def set_endpoint(context: AdminContext, request: SetPublicEndpointRequest)
     return _addresses_json(context)
 
 
-def _addresses_json(context: AdminContext) -> PublicAddresses:
+def _addresses_json(context: NodeContext) -> PublicAddresses:
     return {
         "s3Url": public_s3_url(context),
         "configuredUrl": context.facts.s3_endpoint,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.block.refcount import Reference, block_refs_prefix, references
 from garage_lite.core.errors import (
     CallerError,
@@ -23,7 +24,6 @@ from garage_lite.core.store.objects.lock.changes import check_removable
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
@@ -50,7 +50,7 @@ _REFERENCES_MAX: Final = 10_000
 
 
 @reads(ops.ListBlockErrors, refresh=False)
-async def list_block_errors(context: AdminContext, request: None) -> LocalListBlockErrorsResponse:
+async def list_block_errors(context: NodeContext, request: None) -> LocalListBlockErrorsResponse:
     now_us = context.clock.now_us()
     shown: list[BlockError] = []
     for block, entry in (await failed_entries(context.blocks))[:_ERRORS_MAX]:
@@ -69,7 +69,7 @@ async def list_block_errors(context: AdminContext, request: None) -> LocalListBl
 
 @changes(ops.RetryBlockResync, password=False, refresh=False)
 async def retry_block_resync(
-    context: AdminContext, request: LocalRetryBlockResyncRequest
+    context: NodeContext, request: LocalRetryBlockResyncRequest
 ) -> LocalRetryBlockResyncResponse:
     """Resync blocks now, as if they had never failed."""
     every, named = bool(request.get("all")), request.get("blockHashes") or []
@@ -90,7 +90,7 @@ async def retry_block_resync(
 
 @reads(ops.GetBlockInfo, post=Body.MEMBER)
 async def get_block_info(
-    context: AdminContext, request: LocalGetBlockInfoRequest
+    context: NodeContext, request: LocalGetBlockInfoRequest
 ) -> LocalGetBlockInfoResponse:
     text = request["blockHash"]
     block = await (_block if len(text) == 2 * BLOCK_HASH_BYTES else _by_prefix)(context, text)
@@ -103,7 +103,7 @@ async def get_block_info(
 
 
 @changes(ops.PurgeBlocks, password=True)
-async def purge_blocks(context: AdminContext, request: list[str]) -> LocalPurgeBlocksResponse:
+async def purge_blocks(context: NodeContext, request: list[str]) -> LocalPurgeBlocksResponse:
     """Delete every version and upload that references one of the given lost blocks."""
     if len(request) > _PURGED_MAX:
         raise bad_request(f"At most {_PURGED_MAX} blocks can be purged at once")
@@ -129,7 +129,7 @@ async def purge_blocks(context: AdminContext, request: list[str]) -> LocalPurgeB
     return counts
 
 
-async def _refuse_locked(context: AdminContext, block: BlockHash) -> None:
+async def _refuse_locked(context: NodeContext, block: BlockHash) -> None:
     """Raise a bad request if a locked version uses the block, before anything is purged."""
     live = await _live_references(context, block)
     for one in await users_of(context.storage.tables, live[:_REFERENCES_MAX]):
@@ -144,7 +144,7 @@ async def _refuse_locked(context: AdminContext, block: BlockHash) -> None:
                 ) from None
 
 
-def _may_be_locked(context: AdminContext, one: BlockUser) -> bool:
+def _may_be_locked(context: NodeContext, one: BlockUser) -> bool:
     try:
         return may_hold_locks(context.catalog.bucket_by_id(one.reference.bucket))
     except NoSuchBucket:
@@ -152,7 +152,7 @@ def _may_be_locked(context: AdminContext, one: BlockUser) -> bool:
 
 
 async def _purge(
-    context: AdminContext, block: BlockHash, one: BlockUser, counts: LocalPurgeBlocksResponse
+    context: NodeContext, block: BlockHash, one: BlockUser, counts: LocalPurgeBlocksResponse
 ) -> None:
     """Remove the version or open upload that uses a block, and then its reference to the block."""
     tables = context.storage.tables
@@ -180,16 +180,16 @@ async def _purge(
     counts["blockRefsPurged"] += 1
 
 
-async def _users(context: AdminContext, block: BlockHash) -> list[BlockUser]:
+async def _users(context: NodeContext, block: BlockHash) -> list[BlockUser]:
     found = await _references(context, block)
     return await users_of(context.storage.tables, found[:_REFERENCES_MAX])
 
 
-async def _live_references(context: AdminContext, block: BlockHash) -> list[Reference]:
+async def _live_references(context: NodeContext, block: BlockHash) -> list[Reference]:
     return [one for one in await _references(context, block) if not one.deleted]
 
 
-async def _references(context: AdminContext, block: BlockHash) -> list[Reference]:
+async def _references(context: NodeContext, block: BlockHash) -> list[Reference]:
     return references(await context.storage.tables.with_prefix(block_refs_prefix(block)))
 
 
@@ -223,7 +223,7 @@ def _text(key: bytes) -> str:
     return key.decode(errors="replace")
 
 
-async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
+async def _by_prefix(context: NodeContext, text: str) -> BlockHash:
     """Return the only block that has a reference on this node and whose hash starts with `text`."""
     prefix = text.lower()
     if len(prefix) < _PREFIX_DIGITS_MIN or not all(digit in "0123456789abcdef" for digit in prefix):
@@ -242,7 +242,7 @@ async def _by_prefix(context: AdminContext, text: str) -> BlockHash:
     return found.pop()
 
 
-async def _block(context: AdminContext, text: str) -> BlockHash:
+async def _block(context: NodeContext, text: str) -> BlockHash:
     """Parse the full hash of a block that is stored on this node or has references on its
     replicas."""
     block = BlockHash(parse_id(text, BLOCK_HASH_BYTES, f"Invalid block hash: {text[:100]}"))

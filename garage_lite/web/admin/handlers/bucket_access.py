@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.model.access.settings import Block, Ownership, has_object_acls
 from garage_lite.core.store.bucket_settings import OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.operation import changes, reads
 lazy from garage_lite.web.admin.api.bucket_settings import (
     BucketAccessSwitchRequest,
@@ -21,7 +21,7 @@ lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 @reads(ops.GetBucketPolicy)
 async def get_policy(
-    context: AdminContext, request: GetBucketPolicyParameters
+    context: NodeContext, request: GetBucketPolicyParameters
 ) -> GetBucketPolicyResponse:
     bucket = existing_bucket(context, request["bucketId"])
     return {"policy": POLICY.value(bucket)}
@@ -29,7 +29,7 @@ async def get_policy(
 
 @changes(ops.SetBucketPolicy, password=False)
 async def set_policy(
-    context: AdminContext, request: SetBucketPolicyRequest
+    context: NodeContext, request: SetBucketPolicyRequest
 ) -> GetBucketInfoResponse:
     bucket, text = existing_bucket(context, request["bucketId"]), request["policy"]
     await config_of(context).set(bucket, POLICY, text)
@@ -38,7 +38,7 @@ async def set_policy(
 
 @changes(ops.DeleteBucketPolicy, password=False)
 async def delete_policy(
-    context: AdminContext, request: DeleteBucketPolicyRequest
+    context: NodeContext, request: DeleteBucketPolicyRequest
 ) -> GetBucketInfoResponse:
     bucket = existing_bucket(context, request["bucketId"])
     await config_of(context).set(bucket, POLICY, None)
@@ -47,7 +47,7 @@ async def delete_policy(
 
 @changes(ops.SetBucketPublicAccessBlock, password=False)
 async def set_public_access_block(
-    context: AdminContext, request: BucketAccessSwitchRequest
+    context: NodeContext, request: BucketAccessSwitchRequest
 ) -> GetBucketInfoResponse:
     """Turn all four settings of the block on, or remove the block."""
     bucket = existing_bucket(context, request["bucketId"])
@@ -58,7 +58,7 @@ async def set_public_access_block(
 
 @changes(ops.SetBucketPublic, password=False)
 async def set_public(
-    context: AdminContext, request: BucketAccessSwitchRequest
+    context: NodeContext, request: BucketAccessSwitchRequest
 ) -> GetBucketInfoResponse:
     bucket, enabled = existing_bucket(context, request["bucketId"]), request["enabled"]
     if enabled:
@@ -72,7 +72,7 @@ async def set_public(
 
 @changes(ops.SetBucketObjectAcls, password=False)
 async def set_object_acls(
-    context: AdminContext, request: BucketAccessSwitchRequest
+    context: NodeContext, request: BucketAccessSwitchRequest
 ) -> GetBucketInfoResponse:
     bucket, enabled = existing_bucket(context, request["bucketId"]), request["enabled"]
     if enabled != has_object_acls(bucket):

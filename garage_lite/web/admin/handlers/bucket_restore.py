@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.authors import is_access_key
 from garage_lite.core.model.lifecycle import DAY_MS
@@ -20,7 +21,6 @@ from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreJob
 from garage_lite.core.workers.restore_progress import RestoreProgress
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
@@ -53,13 +53,13 @@ MEMBER_JOBS_MAX: Final = 2
 
 
 @changes(ops.RestoreBucket, password=False, audit_variant=_audit_variant, members=_OWN_JOBS)
-async def restore_bucket(context: AdminContext, request: RestoreBucketRequest) -> BucketRestore:
+async def restore_bucket(context: NodeContext, request: RestoreBucketRequest) -> BucketRestore:
     """Start a preview or, with `confirm`, a restore."""
     return await start_restore(context, request, ADMINISTRATOR)
 
 
 async def start_restore(
-    context: AdminContext, request: RestoreBucketRequest, by: Principal
+    context: NodeContext, request: RestoreBucketRequest, by: Principal
 ) -> BucketRestore:
     prefix, confirm = request.get("prefix") or "", bool(request.get("confirm"))
     author, keeps_new = undo_author(context, request), request.get("keepNew")
@@ -86,7 +86,7 @@ async def start_restore(
     return _restore_json(jobs, jobs.start(job))
 
 
-def undo_author(context: AdminContext, request: UndoOptions) -> str | None:
+def undo_author(context: NodeContext, request: UndoOptions) -> str | None:
     """A deleted key may be forgotten, so an unknown id is no error."""
     author = request.get("by")
     if author is not None and not 0 < len(author) <= _AUTHOR_CHARS_MAX:
@@ -103,7 +103,7 @@ def utc_offset_ms(request: UndoOptions) -> int:
     return offset_ms
 
 
-async def continue_bucket_restores(context: AdminContext) -> None:
+async def continue_bucket_restores(context: NodeContext) -> None:
     """Start the restores from versions again that were running when the node stopped."""
     jobs = await context.bucket_jobs.get()
     for report in [each for each in jobs.of(None, RestoreJob.kind) if each.can_continue]:
@@ -116,7 +116,7 @@ async def continue_bucket_restores(context: AdminContext) -> None:
 
 @reads(ops.ListBucketRestores, members=_OWN_JOBS)
 async def list_restores(
-    context: AdminContext, request: ListBucketRestoresParameters
+    context: NodeContext, request: ListBucketRestoresParameters
 ) -> list[BucketRestore]:
     reports = await job_reports(context, request["bucketId"], RestoreJob.kind)
     jobs = await context.bucket_jobs.get()
@@ -125,7 +125,7 @@ async def list_restores(
 
 @changes(ops.CancelBucketRestore, password=False, members=_OWN_JOBS)
 async def cancel_restore(
-    context: AdminContext, request: CancelBucketRestoreRequest
+    context: NodeContext, request: CancelBucketRestoreRequest
 ) -> BucketRestore:
     missing = "This node has no restore of this bucket with that id."
     report = await cancel_job(context, request, RestoreJob.kind, missing)
@@ -133,32 +133,32 @@ async def cancel_restore(
 
 
 @reads(ops.PreviewBucketPurge, post=Body.WHOLE)
-async def preview_purge(context: AdminContext, request: PurgeBucketWritesRequest) -> BucketPurge:
+async def preview_purge(context: NodeContext, request: PurgeBucketWritesRequest) -> BucketPurge:
     return await _start_purge(context, request, preview=True)
 
 
 @changes(ops.PurgeBucketWrites, password=True)
-async def purge_writes(context: AdminContext, request: PurgeBucketWritesRequest) -> BucketPurge:
+async def purge_writes(context: NodeContext, request: PurgeBucketWritesRequest) -> BucketPurge:
     """This is an operation of its own, because it needs more trust than a preview."""
     return await _start_purge(context, request, preview=False)
 
 
 @reads(ops.ListBucketPurges)
 async def list_purges(
-    context: AdminContext, request: ListBucketPurgesParameters
+    context: NodeContext, request: ListBucketPurgesParameters
 ) -> list[BucketPurge]:
     jobs = await job_reports(context, request["bucketId"], PurgeJob.kind)
     return [_purge_json(context, job) for job in jobs]
 
 
 @changes(ops.CancelBucketPurge, password=False)
-async def cancel_purge(context: AdminContext, request: CancelBucketRestoreRequest) -> BucketPurge:
+async def cancel_purge(context: NodeContext, request: CancelBucketRestoreRequest) -> BucketPurge:
     missing = "This node has no purge of this bucket with that id."
     return _purge_json(context, await cancel_job(context, request, PurgeJob.kind, missing))
 
 
 async def _start_purge(
-    context: AdminContext, request: PurgeBucketWritesRequest, *, preview: bool
+    context: NodeContext, request: PurgeBucketWritesRequest, *, preview: bool
 ) -> BucketPurge:
     bucket, after = request["bucketId"], parse_date_ms(request["after"])
     before, writer = request.get("before"), request.get("accessKeyId")
@@ -172,7 +172,7 @@ async def _start_purge(
     return _purge_json(context, jobs.start(PurgeJob(jobs.services, latest, scope, preview=preview)))
 
 
-def _refuse_key_name(context: AdminContext, text: str) -> None:
+def _refuse_key_name(context: NodeContext, text: str) -> None:
     """A name could select the key that has replaced the stolen one, and so remove good data."""
     for key in context.catalog.access_keys():
         if key.name.value == text:
@@ -181,12 +181,12 @@ def _refuse_key_name(context: AdminContext, text: str) -> None:
             )
 
 
-async def job_reports(context: AdminContext, bucket: str, kind: str) -> list[BucketReport]:
+async def job_reports(context: NodeContext, bucket: str, kind: str) -> list[BucketReport]:
     return (await context.bucket_jobs.get()).of(existing_bucket(context, bucket).id, kind)
 
 
 async def cancel_job(
-    context: AdminContext, request: CancelBucketRestoreRequest, kind: str, missing: str
+    context: NodeContext, request: CancelBucketRestoreRequest, kind: str, missing: str
 ) -> BucketReport:
     for job in await job_reports(context, request["bucketId"], kind):
         if job.id == request["id"]:
@@ -260,7 +260,7 @@ def _restore_json(jobs: BucketJobs, job: BucketReport) -> BucketRestore:
     }
 
 
-def _purge_json(context: AdminContext, job: BucketReport) -> BucketPurge:
+def _purge_json(context: NodeContext, job: BucketReport) -> BucketPurge:
     def writer_json(writer: str | None, tally: KeyTally) -> BucketPurgeWriter:
         key = context.catalog.key(writer) if writer else None
         name = None if key is None else key.name.value

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.text.coded import CodedText, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.disks import named_disk
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -21,7 +21,7 @@ lazy from garage_lite.web.admin.api.disks import (
 
 
 @changes(ops.RemoveDisk, password=True, refresh=False)
-async def remove_disk(context: AdminContext, request: LocalRemoveDiskRequest) -> DiskJob:
+async def remove_disk(context: NodeContext, request: LocalRemoveDiskRequest) -> DiskJob:
     """Start to move a disk's data to the other disks, preferably to `target`."""
     name, target_name = request["disk"], request.get("target")
     is_gone = bool(request.get("gone"))
@@ -33,7 +33,7 @@ async def remove_disk(context: AdminContext, request: LocalRemoveDiskRequest) ->
 
 @changes(ops.CancelDiskJob, password=False, refresh=False)
 async def cancel_disk_job(
-    context: AdminContext, request: LocalCancelDiskJobRequest
+    context: NodeContext, request: LocalCancelDiskJobRequest
 ) -> LocalCancelDiskJobResponse:
     """Stop emptying a disk, and use it again."""
     await context.workers.emptying.cancel(data_directory(context, request["disk"]))
@@ -41,11 +41,11 @@ async def cancel_disk_job(
 
 
 @reads(ops.GetDiskJobs, refresh=False)
-async def get_disk_jobs(context: AdminContext, request: None) -> LocalGetDiskJobsResponse:
+async def get_disk_jobs(context: NodeContext, request: None) -> LocalGetDiskJobsResponse:
     return {"jobs": [job_json(each) for each in context.workers.emptying_statuses()]}
 
 
-def data_directory(context: AdminContext, name: str) -> BlockDirectory:
+def data_directory(context: NodeContext, name: str) -> BlockDirectory:
     """Return the data directory of the disk that `named_disk` finds. Raises AdminError."""
     parts = named_disk(context, name)
     for directory in context.blocks.files.directories:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.disk.fs.mounts import is_card_beside_unused_disk
 from garage_lite.core.disk.monitor import Disk
 from garage_lite.core.health.disks import (
@@ -20,7 +21,7 @@ from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.text.coded import code_of, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES, AdminContext
+from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -34,7 +35,7 @@ lazy from garage_lite.web.admin.api.disks import (
 
 
 @finds(ConditionKind("files_on_card", "move_from_card"))
-def _files_on_card(context: AdminContext, is_reported: bool) -> Details:
+def _files_on_card(context: NodeContext, is_reported: bool) -> Details:
     """A flashed box that was added from another one may never have its own console opened."""
     disks, in_use = context.disks, {*TAKES_WRITES, DiskState.FULL}
     if context.services.find(SYSTEM_UPDATES) and all(d.role is not DiskRole.BACKUP for d in disks):
@@ -44,7 +45,7 @@ def _files_on_card(context: AdminContext, is_reported: bool) -> Details:
 
 
 @reads(ops.ListDisks, refresh=False)
-async def list_disks(context: AdminContext, request: None) -> LocalListDisksResponse:
+async def list_disks(context: NodeContext, request: None) -> LocalListDisksResponse:
     """List the disks with their states. A disk with both metadata and data is listed once."""
     node = context.facts.node
     statuses = [as_shown(context, each) for each in await disk_statuses(context)]
@@ -55,14 +56,14 @@ async def list_disks(context: AdminContext, request: None) -> LocalListDisksResp
     }
 
 
-def as_shown(context: AdminContext, disk: DiskStatus) -> DiskStatus:
+def as_shown(context: NodeContext, disk: DiskStatus) -> DiskStatus:
     failure = context.metadata.failure if DiskRole.METADATA in disk.roles else ""
     return replace(disk, health=with_stopped_store(disk.health, failure, context.clock.now_ms()))
 
 
 @changes(ops.AcknowledgeDisk, password=False, refresh=False)
 async def acknowledge_disk(
-    context: AdminContext, request: LocalAcknowledgeDiskRequest
+    context: NodeContext, request: LocalAcknowledgeDiskRequest
 ) -> LocalAcknowledgeDiskResponse:
     """End the warning about a failing disk, until it has another error or SMART gets worse."""
     await context.disks.examine()
@@ -76,7 +77,7 @@ async def acknowledge_disk(
     return {}
 
 
-def named_disk(context: AdminContext, name: str) -> list[Disk]:
+def named_disk(context: NodeContext, name: str) -> list[Disk]:
     """Return the directories of the disk that has this id, this path, or a folder with this path
     above it. The first gives the disk its id. Raises AdminError unless there is exactly one."""
     groups = context.disks.grouped()

@@ -11,19 +11,19 @@ from garage_lite.core.layout.links import Links
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import spelling_variants
 from garage_lite.web.i18n import english, translate
+lazy from garage_lite.context.node import NodeContext
 lazy from garage_lite.web.admin.api.health import FileSystemWarning
 lazy from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
-lazy from garage_lite.web.admin.protocol.context import AdminContext
 
 
-def links_of(context: AdminContext, version: LayoutVersion) -> Links:
+def links_of(context: NodeContext, version: LayoutVersion) -> Links:
     """A connected node without a role can relay too. It counts as a place of its own."""
     spare = {node: node.hex() for node in context.up.difference(context.layout.history.nodes())}
     reports = {} if context.mesh is None else context.mesh.relayed_pairs()
     return Links(spare | places_of(version), reports)
 
 
-def durability_json(context: AdminContext, version: LayoutVersion) -> LayoutDurability:
+def durability_json(context: NodeContext, version: LayoutVersion) -> LayoutDurability:
     found = durability(version, context.layout.mode, links_of(context, version))
     return {
         "survival": found.survival.value,

@@ -16,6 +16,7 @@ import logging
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
@@ -25,7 +26,6 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.members import MemberStatus
 from garage_lite.core.workers.block.presence import unfetched_blocks
 from garage_lite.web.admin.handlers.cluster import reported_status
-from garage_lite.web.admin.protocol.context import AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -56,7 +56,7 @@ class Awaited(NamedTuple):
 NONE_AWAITED: Final = Awaited(0, ())
 
 
-async def awaited_blocks(context: AdminContext) -> Awaited:
+async def awaited_blocks(context: NodeContext) -> Awaited:
     """Return what this node waits for from former nodes that are down.
 
     One failed fetch is enough here, since it has asked every running node. Until further attempts
@@ -73,7 +73,7 @@ async def awaited_blocks(context: AdminContext) -> Awaited:
     return Awaited(blocks, tuple(holders)) if blocks else NONE_AWAITED
 
 
-async def _absent_holders(context: AdminContext) -> list[NodeId]:
+async def _absent_holders(context: NodeContext) -> list[NodeId]:
     """Return the former storage nodes that are down, and may still have blocks."""
     layout = context.layout
     running = context.up.union(layout.forked_peers, layout.outdated_peers)
@@ -84,7 +84,7 @@ async def _absent_holders(context: AdminContext) -> list[NodeId]:
     return sorted(each.node for each in absent if not _is_banned(context, each.node))
 
 
-def former_name(context: AdminContext, node: NodeId) -> str:
+def former_name(context: NodeContext, node: NodeId) -> str:
     """Return the name in a node's last role, or else its host name, with the start of its id."""
     history = context.layout.history
     roles = [each.roles[node] for each in (*history.retired, *history.active) if node in each.roles]
@@ -95,7 +95,7 @@ def former_name(context: AdminContext, node: NodeId) -> str:
     return f"{name[:_NAME_CHARS_MAX]} ({short_id})" if name and isinstance(name, str) else short_id
 
 
-async def settle(context: AdminContext, gone: Collection[NodeId] = ()) -> set[_Former]:
+async def settle(context: NodeContext, gone: Collection[NodeId] = ()) -> set[_Former]:
     """Store which nodes are settled, now including those that are `gone`, and return them.
 
     Raises NodeError.
@@ -111,7 +111,7 @@ async def settle(context: AdminContext, gone: Collection[NodeId] = ()) -> set[_F
     return settled
 
 
-async def share_settled_nodes(mesh: Mesh, context: AdminContext) -> None:
+async def share_settled_nodes(mesh: Mesh, context: NodeContext) -> None:
     """Until cancelled, store what the peers report, and tell them what this node knows."""
     settled: set[_Former] = set()
     mesh.publish_fact(FACT, lambda: [list(each) for each in sorted(settled)[:_SHARED_MAX]])
@@ -123,7 +123,7 @@ async def share_settled_nodes(mesh: Mesh, context: AdminContext) -> None:
         await asyncio.sleep(SHARE_SECONDS)
 
 
-def _former(context: AdminContext) -> set[_Former]:
+def _former(context: NodeContext) -> set[_Former]:
     history = context.layout.history
     versions = (*history.retired, *history.active)
     last = {node: version.number for version in versions for node in version.storage_nodes}
@@ -131,7 +131,7 @@ def _former(context: AdminContext) -> set[_Former]:
     return {_Former(node, number) for node, number in last.items() if node not in storing}
 
 
-def _reported(context: AdminContext) -> set[_Former]:
+def _reported(context: NodeContext) -> set[_Former]:
     """Return the nodes whose last report says that they are empty, or that a peer calls settled."""
     if context.mesh is None:
         return set()
@@ -147,17 +147,17 @@ def _reported(context: AdminContext) -> set[_Former]:
     return found
 
 
-def _is_banned(context: AdminContext, node: NodeId) -> bool:
+def _is_banned(context: NodeContext, node: NodeId) -> bool:
     mesh = context.mesh
     return mesh is not None and mesh.admission.members.status(node) is MemberStatus.REMOVED
 
 
-def _state(context: AdminContext) -> NodeState:
+def _state(context: NodeContext) -> NodeState:
     return NodeState(context.blocks.replica, context.clock)
 
 
 @retries_slow_reads
-async def _stored(context: AdminContext) -> set[_Former]:
+async def _stored(context: NodeContext) -> set[_Former]:
     """Without a readable row, a node is asked for once too often, which loses nothing."""
     try:
         row = _state(context).get(_ROW)

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.health.conditions import SEE_SPACE
 from garage_lite.core.health.events import HealthEvent, still_open
@@ -18,7 +19,6 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.quotas import RefusedUpload
 from garage_lite.core.store.catalog.bucket_rows import global_aliases_of
-from garage_lite.web.admin.protocol.context import AdminContext
 
 REPORTED_MAX: Final = 20
 """More would push the other events out of a node's log."""
@@ -41,7 +41,7 @@ QUOTA_FULL: Final = ConditionKind(
 
 
 @finds(QUOTA_FULL)
-def _full_quotas(context: AdminContext, is_reported: bool) -> Details:
+def _full_quotas(context: NodeContext, is_reported: bool) -> Details:
     for subject, refused in islice(context.storage.quotas.refused.items(), REPORTED_MAX):
         try:
             bucket = context.catalog.bucket_by_id(refused.bucket)
@@ -59,7 +59,7 @@ def _full_quotas(context: AdminContext, is_reported: bool) -> Details:
         }
 
 
-def recall_refusals(context: AdminContext, events: Iterable[HealthEvent]) -> None:
+def recall_refusals(context: NodeContext, events: Iterable[HealthEvent]) -> None:
     """Take over what this node reported before it started."""
     for event in still_open(events).values():
         about, detail = event.about, event.about.detail

@@ -8,6 +8,8 @@ import asyncio
 import json
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import VOLTAGE
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import NODE_OFF, loss_condition
@@ -29,7 +31,6 @@ from garage_lite.web.admin.handlers.health_reports import (
 )
 from garage_lite.web.admin.handlers.old_nodes import too_old_ids
 from garage_lite.web.admin.protocol.auth import TokenCheck
-from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
@@ -55,7 +56,7 @@ _PROBE_US: Final = 1_000_000
 
 @reads(ops.ListClusterEvents, refresh=False)
 async def list_events(
-    context: AdminContext, request: ProblemParameters
+    context: NodeContext, request: ProblemParameters
 ) -> ListClusterEventsResponse:
     """List the events of all nodes, newest first."""
     me = context.facts.node
@@ -68,7 +69,7 @@ async def list_events(
     return [event_json(event) for event in newest_first(found)[:EVENTS_SHOWN_MAX]]
 
 
-async def has_fault(context: AdminContext) -> bool:
+async def has_fault(context: NodeContext) -> bool:
     """Return whether a node has a fault in its storage, refuses writes, or has an unaccepted loss.
 
     The search for missing blocks after a start does not count, because it can take hours and
@@ -87,7 +88,7 @@ async def has_fault(context: AdminContext) -> bool:
 class FaultProbe:
     """Answers frequent callers from a recent `has_fault`, and never waits long for a disk."""
 
-    def __init__(self, context: AdminContext) -> None:
+    def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._probe: asyncio.Task[bool] | None = None
         self._begun_us = 0
@@ -109,7 +110,7 @@ class FaultProbe:
 
 
 @reads(ops.GetClusterHealth, refresh=False, token=TokenCheck.CACHED)
-async def get_health(context: AdminContext, request: None) -> GetClusterHealthResponse:
+async def get_health(context: NodeContext, request: None) -> GetClusterHealthResponse:
     """Return Garage's health fields. The status is also "degraded" if `has_fault` is true."""
     is_degraded = await has_fault(context)
     found = health(context)
@@ -127,7 +128,7 @@ async def get_health(context: AdminContext, request: None) -> GetClusterHealthRe
 
 @reads(ops.ListClusterTroubles, refresh=False)
 async def list_problems(
-    context: AdminContext, request: ProblemParameters
+    context: NodeContext, request: ProblemParameters
 ) -> ListClusterTroublesResponse:
     """List the current problems of all nodes with their remedies, and the notices."""
     state = await cluster_state(context, ask_peers=True)
@@ -168,19 +169,19 @@ async def list_problems(
 
 @reads(ops.PreviewLostNodeRemoval, refresh=False)
 async def preview_lost_node_removal(
-    context: AdminContext, request: None
+    context: NodeContext, request: None
 ) -> PreviewLostNodeRemovalResponse:
     return await preview(context)
 
 
 @changes(ops.RemoveLostNodes, password=True, refresh=False)
-async def remove_lost_nodes(context: AdminContext, request: RemoveLostNodesRequest) -> None:
+async def remove_lost_nodes(context: NodeContext, request: RemoveLostNodesRequest) -> None:
     await remove(context, request)
 
 
 @changes(ops.AcknowledgeUndervoltage, body=Body.NONE, password=False, refresh=False)
 async def acknowledge_undervoltage(
-    context: AdminContext, request: None
+    context: NodeContext, request: None
 ) -> LocalAcknowledgeUndervoltageResponse:
     if (voltage := context.services.find(VOLTAGE)) is None:
         raise bad_request(coded("health.no_voltage", "This node does not watch its voltage."))

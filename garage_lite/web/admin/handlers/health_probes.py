@@ -7,6 +7,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import VOLTAGE
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.errors import DiskNotResponding, NodeError
@@ -46,7 +48,6 @@ from garage_lite.web.admin.handlers.redundancy import (
     have_quorums,
     live_copies,
 )
-from garage_lite.web.admin.protocol.context import VOLTAGE, AdminContext
 
 log = logging.getLogger(__name__)
 
@@ -55,7 +56,7 @@ ALERTS: Final = "alerts"
 _RECENT_MS: Final = 24 * 3_600_000
 
 
-def cut_off_nodes(context: AdminContext) -> set[NodeId]:
+def cut_off_nodes(context: NodeContext) -> set[NodeId]:
     """Return the nodes with a role that may well be on, although no running node reaches them."""
     history, me = context.layout.history, context.facts.node
     # A node that was added during the outage has never had a link to them, and proves nothing.
@@ -63,7 +64,7 @@ def cut_off_nodes(context: AdminContext) -> set[NodeId]:
     return links_of(context, history.current).cut_off(witnesses) - context.up
 
 
-def _nodes(context: AdminContext) -> tuple[NodeObservation, ...]:
+def _nodes(context: NodeContext) -> tuple[NodeObservation, ...]:
     history = context.layout.history
     up, cut_off = context.up, cut_off_nodes(context)
     peers = {} if context.mesh is None else {peer.node: peer for peer in context.mesh.peers()}
@@ -83,7 +84,7 @@ def _nodes(context: AdminContext) -> tuple[NodeObservation, ...]:
     )
 
 
-async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Observations:
+async def observe(context: NodeContext, *, reads_metadata: bool = True) -> Observations:
     """Collect the node's current state.
 
     Only the disks and the key file are read in a thread, because they may hang. All other state
@@ -144,7 +145,7 @@ async def observe(context: AdminContext, *, reads_metadata: bool = True) -> Obse
 
 
 async def _stored_state(
-    context: AdminContext, reads_metadata: bool
+    context: NodeContext, reads_metadata: bool
 ) -> tuple[list[KeyStatus], list[Loss], MissingBlocks, bool, bool]:
     """Return the keys, the losses, the result of `_missing_blocks`, and whether a disk is full."""
     if not reads_metadata:
@@ -158,11 +159,11 @@ async def _stored_state(
     return keys, losses, missing, is_checking, is_full
 
 
-async def _refresh_losses(context: AdminContext) -> None:
+async def _refresh_losses(context: NodeContext) -> None:
     await context.workers.losses.refresh()
 
 
-async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
+async def _missing_blocks(context: NodeContext) -> tuple[MissingBlocks, bool]:
     """Return the missing blocks, and whether there may be more."""
     # Read this first: a check that finishes later may queue blocks that the count does not see.
     is_checking = context.workers.is_checking()
@@ -178,7 +179,7 @@ async def _missing_blocks(context: AdminContext) -> tuple[MissingBlocks, bool]:
     return missing, is_checking
 
 
-def _emptied_disks(context: AdminContext) -> tuple[tuple[int, str, str, int], ...]:
+def _emptied_disks(context: NodeContext) -> tuple[tuple[int, str, str, int], ...]:
     return tuple(
         (at_ms, job.record.path, job.outcome, job.record.lost_file_count)
         for job in context.workers.emptying_statuses()
@@ -186,14 +187,14 @@ def _emptied_disks(context: AdminContext) -> tuple[tuple[int, str, str, int], ..
     )
 
 
-def _limit(context: AdminContext) -> LimitStatus | None:
+def _limit(context: NodeContext) -> LimitStatus | None:
     space = context.blocks.files.space
     if space.limit is None:
         return None
     return LimitStatus(space.limit, space.left_bytes or 0, space.is_at_limit)
 
 
-def _obstacles(context: AdminContext) -> dict[str, Obstacle]:
+def _obstacles(context: NodeContext) -> dict[str, Obstacle]:
     """Return the nodes that are down and block a layout change until the operator acts."""
     found = context.workers.dead_nodes.obstacles().items()
     return {node.hex(): why for node, why in found if why is not Obstacle.GIVING_UP}
@@ -205,14 +206,14 @@ def _clock_ahead(peer: PeerView | None) -> float | None:
     return peer.skew_us / 1e6
 
 
-def _offline_alert_seconds(context: AdminContext) -> float:
+def _offline_alert_seconds(context: NodeContext) -> float:
     match context.catalog.setting(ALERTS):
         case {"awaySeconds": int() as seconds}:
             return seconds
     return AWAY_SECONDS
 
 
-def display_name(context: AdminContext, node: NodeId) -> str:
+def display_name(context: NodeContext, node: NodeId) -> str:
     """Return a node's display name.
 
     The name is a tag that no other node has, or else the hostname, which many machines may share.
@@ -231,7 +232,7 @@ def display_name(context: AdminContext, node: NodeId) -> str:
     return name[:253] if isinstance(name, str) else ""
 
 
-def with_node_names(context: AdminContext, message: str) -> str:
+def with_node_names(context: NodeContext, message: str) -> str:
     """Return an error message of the core, which knows only ids, with the nodes' names."""
     for node in context.known:
         if f"node {(short := node.hex()[:16])}" in message and (
@@ -241,7 +242,7 @@ def with_node_names(context: AdminContext, message: str) -> str:
     return message
 
 
-async def disk_statuses(context: AdminContext) -> list[DiskStatus]:
+async def disk_statuses(context: NodeContext) -> list[DiskStatus]:
     """Examine the disks and return their states. A disk that hangs delays this by a second."""
     await context.disks.examine()
     disks = context.disks.statuses()
@@ -252,7 +253,7 @@ async def disk_statuses(context: AdminContext) -> list[DiskStatus]:
     return disks
 
 
-def situation(context: AdminContext, found: Safety) -> Situation:
+def situation(context: NodeContext, found: Safety) -> Situation:
     history = context.layout.history
     current, up = history.current, group_up(context)
     roles = tuple(
@@ -280,7 +281,7 @@ def situation(context: AdminContext, found: Safety) -> Situation:
 
 
 def safety(
-    context: AdminContext,
+    context: NodeContext,
     problems: Sequence[HealthCondition] = (),
     behind: Collection[str] = (),
     fetching: Collection[str] = (),
@@ -322,7 +323,7 @@ def safety(
 
 
 def _node_states(
-    context: AdminContext,
+    context: NodeContext,
     problems: Sequence[HealthCondition],
     behind: Collection[str],
     fetching: Collection[str],
@@ -344,7 +345,7 @@ def _node_states(
     )
 
 
-def _refuses_writes(context: AdminContext, problems: Sequence[HealthCondition]) -> bool:
+def _refuses_writes(context: NodeContext, problems: Sequence[HealthCondition]) -> bool:
     """Return whether a node distrusts its id or its clock.
 
     Such a node refuses its own clients, whatever the quorum is.

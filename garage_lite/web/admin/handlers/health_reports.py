@@ -10,6 +10,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import BACKUP_SCHEDULES
 from garage_lite.core.disk.fs.mounts import storage_of
 from garage_lite.core.health import file_systems
 from garage_lite.core.health.backups import BackupSchedule
@@ -42,7 +44,6 @@ from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.event_messages import detail_json
 from garage_lite.web.admin.handlers.health_probes import display_name, observe
 from garage_lite.web.admin.handlers.old_nodes import too_old_ids
-from garage_lite.web.admin.protocol.context import BACKUP_SCHEDULES, AdminContext
 from garage_lite.web.admin.protocol.operation import reads
 lazy from garage_lite.web.admin.api.health import FileSystemWarning, LocalGetNodeHealthResponse
 
@@ -63,14 +64,14 @@ class ClusterState(NamedTuple):
 
 
 @reads(ops.GetNodeHealth, refresh=False, peer_seconds=REPORT_SECONDS)
-async def get_node_health(context: AdminContext, request: None) -> LocalGetNodeHealthResponse:
+async def get_node_health(context: NodeContext, request: None) -> LocalGetNodeHealthResponse:
     """Return what this node knows about its own disks, blocks and clock."""
     seen = await observe(context)
     return _report(context, seen, conditions(seen, _open_events(context)))
 
 
 def _report(
-    context: AdminContext, seen: Observations, found: list[HealthCondition]
+    context: NodeContext, seen: Observations, found: list[HealthCondition]
 ) -> LocalGetNodeHealthResponse:
     return {
         "troubles": [
@@ -95,7 +96,7 @@ def _report(
     }
 
 
-def _backups_beside_files(context: AdminContext) -> Iterator[file_systems.FileSystemWarning]:
+def _backups_beside_files(context: NodeContext) -> Iterator[file_systems.FileSystemWarning]:
     """Yield a warning if one disk's failure would destroy files and all their copies.
 
     This uses the last measurements of the disks, and asks none of them.
@@ -139,7 +140,7 @@ def backlog_bytes(report: LocalGetNodeHealthResponse) -> int:
     return found if isinstance(found, int) else 0
 
 
-def file_system_warnings(context: AdminContext, state: ClusterState) -> list[FileSystemWarning]:
+def file_system_warnings(context: NodeContext, state: ClusterState) -> list[FileSystemWarning]:
     """Return the warnings in the nodes' reports, without the risks that a newer release adds."""
     found: list[FileSystemWarning] = []
     for node, report in sorted(state.reports.items()):
@@ -159,11 +160,11 @@ def file_system_warnings(context: AdminContext, state: ClusterState) -> list[Fil
     return found
 
 
-def _open_events(context: AdminContext) -> dict[str, HealthEvent]:
+def _open_events(context: NodeContext) -> dict[str, HealthEvent]:
     return still_open(EventLog(context.settings, context.facts.node.hex()).events())
 
 
-async def cluster_state(context: AdminContext, *, ask_peers: bool) -> ClusterState:
+async def cluster_state(context: NodeContext, *, ask_peers: bool) -> ClusterState:
     """Return the current problems and notices. Without `ask_peers`, no request is sent."""
     open_events = _open_events(context)
     seen = await observe(context)
@@ -200,7 +201,7 @@ class _Answers(NamedTuple):
 
 
 async def _ask_nodes(
-    context: AdminContext,
+    context: NodeContext,
     peers: Collection[str],
     seen: Observations,
     observed: list[HealthCondition],
@@ -241,7 +242,7 @@ def _dated_problems(
 
 
 def _notices(
-    context: AdminContext,
+    context: NodeContext,
     seen: Observations,
     members: Collection[str],
     answers: _Answers,
@@ -262,7 +263,7 @@ def _is_object(response: object) -> bool:
     return isinstance(response, dict)
 
 
-def _as_of_now(context: AdminContext, logged: HealthCondition) -> HealthCondition:
+def _as_of_now(context: NodeContext, logged: HealthCondition) -> HealthCondition:
     """Add whether a full disk refuses writes, which changes without an event."""
     if logged.kind is not DISK_FULL:
         return logged
@@ -290,7 +291,7 @@ def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[
 
 
 def _progress(
-    context: AdminContext,
+    context: NodeContext,
     node: NodeId,
     answers: _Answers,
     ongoing: Mapping[str, HealthCondition],

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import Unavailable
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import existing_key
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import reads
@@ -16,7 +16,7 @@ lazy from garage_lite.web.admin.api.keys import GetKeyLastUseParameters, KeyLast
 
 
 @reads(ops.GetKeyLastUse, refresh=False, members=MemberRule(Scope.KEY, ("id",)))
-async def get_key_last_use(context: AdminContext, request: GetKeyLastUseParameters) -> KeyLastUse:
+async def get_key_last_use(context: NodeContext, request: GetKeyLastUseParameters) -> KeyLastUse:
     if context.catalog.key(request["id"]) is None:
         with contextlib.suppress(Unavailable):
             await context.catalog.fetch_latest()

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import logging
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.layout.state import ZoneRedundancy
 from garage_lite.core.errors import NotAllowedHere
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
@@ -22,7 +23,6 @@ from garage_lite.web.admin.handlers.durability import (
     zone_warnings,
     zone_warnings_of,
 )
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
@@ -148,14 +148,14 @@ def _percent(part: int, whole: int) -> str:
 
 @reads(ops.GetClusterLayout, refresh=False)
 async def get_layout(
-    context: AdminContext, request: GetClusterLayoutParameters
+    context: NodeContext, request: GetClusterLayoutParameters
 ) -> GetClusterLayoutResponse:
     """Return the layout. Only with `details` does it have fields that Garage does not."""
     return _with_details(context, context.layout.history, request.get("details", False))
 
 
 def _with_details(
-    context: AdminContext, history: LayoutHistory, details: bool
+    context: NodeContext, history: LayoutHistory, details: bool
 ) -> GetClusterLayoutResponse:
     shown = layout_json(history)
     if details:
@@ -171,7 +171,7 @@ def _computation_report(history: LayoutHistory, found: Statistics) -> list[str]:
 
 @reads(ops.GetClusterLayoutHistory, refresh=False)
 async def get_layout_history(
-    context: AdminContext, request: None
+    context: NodeContext, request: None
 ) -> GetClusterLayoutHistoryResponse:
     history = context.layout.history
     versions: list[ClusterLayoutVersion] = []
@@ -205,7 +205,7 @@ async def get_layout_history(
 
 @changes(ops.UpdateClusterLayout, password=False, refresh=False)
 async def update_layout(
-    context: AdminContext, request: UpdateClusterLayoutRequest
+    context: NodeContext, request: UpdateClusterLayoutRequest
 ) -> UpdateClusterLayoutResponse:
     changes = dict(_role_change(change) for change in request.get("roles") or [])
     parameters = request.get("parameters")
@@ -220,7 +220,7 @@ async def update_layout(
 
 @reads(ops.PreviewClusterLayoutChanges, post=Body.NONE, refresh=False)
 async def preview_layout(
-    context: AdminContext, request: PreviewClusterLayoutChangesParameters
+    context: NodeContext, request: PreviewClusterLayoutChangesParameters
 ) -> PreviewClusterLayoutChangesResponse:
     try:
         history, found = await context.layout.preview()
@@ -235,7 +235,7 @@ async def preview_layout(
 
 @changes(ops.ApplyClusterLayout, password=True, refresh=False)
 async def apply_layout(
-    context: AdminContext, request: ApplyClusterLayoutRequest
+    context: NodeContext, request: ApplyClusterLayoutRequest
 ) -> ApplyClusterLayoutResponse:
     found = await context.layout.apply(request["version"])
     history = context.layout.history
@@ -246,7 +246,7 @@ async def apply_layout(
     }
 
 
-def _blocked_roles(context: AdminContext) -> list[str]:
+def _blocked_roles(context: NodeContext) -> list[str]:
     """Return a line for each node that the layout change waits for, although it can't connect."""
     banned = frozenset() if context.mesh is None else context.mesh.admission.members.banned()
     return [
@@ -258,7 +258,7 @@ def _blocked_roles(context: AdminContext) -> list[str]:
 
 @changes(ops.ClusterLayoutSkipDeadNodes, password=True, refresh=False)
 async def skip_dead_nodes(
-    context: AdminContext, request: ClusterLayoutSkipDeadNodesRequest
+    context: NodeContext, request: ClusterLayoutSkipDeadNodesRequest
 ) -> ClusterLayoutSkipDeadNodesResponse:
     version, allow = request["version"], bool(request.get("allowMissingData"))
     skipped = await context.workers.dead_nodes.skip(version, allow_missing_data=allow)
@@ -269,7 +269,7 @@ async def skip_dead_nodes(
 
 
 @changes(ops.RevertClusterLayout, body=Body.NONE, password=False, refresh=False)
-async def revert_layout(context: AdminContext, request: None) -> RevertClusterLayoutResponse:
+async def revert_layout(context: NodeContext, request: None) -> RevertClusterLayoutResponse:
     await context.layout.revert()
     return layout_json(context.layout.history)
 

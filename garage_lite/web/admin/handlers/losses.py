@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import Malformed
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -23,14 +23,14 @@ _KINDS: Final = {kind.value: kind for kind in LossKind}
 
 
 @reads(ops.ListLosses, refresh=False)
-async def list_losses(context: AdminContext, request: None) -> LocalListLossesResponse:
+async def list_losses(context: NodeContext, request: None) -> LocalListLossesResponse:
     """List the unaccepted losses, and what is kept until they are accepted."""
     return _report(context, await context.workers.losses.refresh())
 
 
 @changes(ops.AcceptLosses, password=True, refresh=False)
 async def accept_losses(
-    context: AdminContext, request: LocalAcceptLossesRequest
+    context: NodeContext, request: LocalAcceptLossesRequest
 ) -> LocalAcceptLossesResponse:
     """Accept the losses of the given kinds, or all. The response lists those that were accepted."""
     named = request.get("kinds", [])
@@ -40,7 +40,7 @@ async def accept_losses(
     return _report(context, await context.workers.losses.accept(kinds))
 
 
-def _report(context: AdminContext, losses: list[Loss]) -> LocalListLossesResponse:
+def _report(context: NodeContext, losses: list[Loss]) -> LocalListLossesResponse:
     tracker, node = context.workers.losses.tracker, context.facts.node
     name = display_name(context, node) or node.hex()[:16]
     blocks, size = tracker.kept or (None, None)

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.layout.state import TARGET_REPLICATION_FACTOR
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.conditions import CLUSTER_KEY_MISSING
@@ -30,7 +31,6 @@ from garage_lite.web.admin.handlers.former_nodes import settle
 from garage_lite.web.admin.handlers.health_probes import cut_off_nodes, display_name
 from garage_lite.web.admin.handlers.health_reports import backlog_bytes, cluster_state
 from garage_lite.web.admin.handlers.layout import node_id
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 lazy from garage_lite.web.admin.api.health import (
     IncompleteReason,
@@ -53,11 +53,11 @@ class _Assessment(NamedTuple):
         return bool(named) and named == self.lost and is_accepted
 
 
-def _offline(context: AdminContext) -> set[NodeId]:
+def _offline(context: NodeContext) -> set[NodeId]:
     return set(context.layout.history.nodes()) - group_up(context)
 
 
-def _copies_without(context: AdminContext, lost: set[NodeId]) -> int:
+def _copies_without(context: NodeContext, lost: set[NodeId]) -> int:
     """Return the number of copies that the other nodes can keep, or 0 if they are too few."""
     current = context.layout.history.current
     left = len(set(current.storage_nodes) - lost)
@@ -68,7 +68,7 @@ def _copies_without(context: AdminContext, lost: set[NodeId]) -> int:
     return min(current.copies, current.data_copies)
 
 
-def _replacements(context: AdminContext, lost: set[NodeId]) -> set[NodeId]:
+def _replacements(context: NodeContext, lost: set[NodeId]) -> set[NodeId]:
     """Return the running nodes without a role that can take the place of a lost one.
 
     Somebody has chosen to retire a node that is still handing over. It is therefore offered only
@@ -113,7 +113,7 @@ def _why_incomplete(
     return "copying"
 
 
-async def _assess(context: AdminContext) -> _Assessment:
+async def _assess(context: NodeContext) -> _Assessment:
     """Ask the running nodes for their state, and judge the risk of giving up the others."""
     state = await cluster_state(context, ask_peers=True)
     history = context.layout.history
@@ -132,7 +132,7 @@ async def _assess(context: AdminContext) -> _Assessment:
     return _Assessment(lost, incomplete, risk)
 
 
-async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
+async def preview(context: NodeContext) -> PreviewLostNodeRemovalResponse:
     found = await _assess(context)
     current = context.layout.history.current
     has_lost_role = bool(found.lost & current.roles.keys())
@@ -157,7 +157,7 @@ async def preview(context: AdminContext) -> PreviewLostNodeRemovalResponse:
     }
 
 
-async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None:
+async def remove(context: NodeContext, request: RemoveLostNodesRequest) -> None:
     lost = {node_id(each, "Invalid node identifier") for each in request["nodes"]}
     spare = request.get("replacement")
     replacement = None if spare is None else node_id(spare, "Invalid node identifier")
@@ -187,7 +187,7 @@ async def remove(context: AdminContext, request: RemoveLostNodesRequest) -> None
     await settle(context, gone=lost)
 
 
-async def _change_roles(context: AdminContext, lost: set[NodeId], spare: NodeId | None) -> None:
+async def _change_roles(context: NodeContext, lost: set[NodeId], spare: NodeId | None) -> None:
     layout, history = context.layout, context.layout.history
     roles = {node: role for node, role in history.current.roles.items() if node in lost}
     if not roles:
@@ -219,7 +219,7 @@ async def _change_roles(context: AdminContext, lost: set[NodeId], spare: NodeId 
         raise
 
 
-async def _stop_waiting(context: AdminContext, lost: set[NodeId]) -> None:
+async def _stop_waiting(context: NodeContext, lost: set[NodeId]) -> None:
     """Skip the lost nodes, and give up their copies only if the change can't end otherwise."""
     worker = context.workers.dead_nodes
     for obstacle in (Obstacle.ACK, Obstacle.DATA):

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
 from garage_lite.core.health.remedies import RemedyAction, Situation
 from garage_lite.core.ids import BucketId
@@ -23,7 +24,6 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import existing_key
 from garage_lite.web.admin.handlers.buckets import bucket_id, existing_bucket
 from garage_lite.web.admin.handlers.full_quotas import REPORTED_MAX
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Authorize, changes
@@ -54,14 +54,14 @@ MASS_CHANGE: Final = ConditionKind(
 )
 
 
-def _is_administrators_own(context: AdminContext, change: Burst) -> bool:
+def _is_administrators_own(context: NodeContext, change: Burst) -> bool:
     """Health conditions go to the administrators, who are not told of their own deletions."""
     accounts = context.catalog.accounts()
     is_hidden = is_hidden_from_author(change, context.catalog.buckets(), accounts)
     return is_hidden and is_administrator(change.by, accounts)
 
 
-def _versions(context: AdminContext, change: Burst, hold: Hold) -> dict[str, str]:
+def _versions(context: NodeContext, change: Burst, hold: Hold) -> dict[str, str]:
     """Return the details that say for how long the bucket has the lost files."""
     if hold.until_ms is None:
         return {"versions": "kept"}
@@ -71,7 +71,7 @@ def _versions(context: AdminContext, change: Burst, hold: Hold) -> dict[str, str
 
 
 @finds(MASS_CHANGE)
-def _mass_changes(context: AdminContext, is_reported: bool) -> Details:
+def _mass_changes(context: NodeContext, is_reported: bool) -> Details:
     holds = context.storage.mass_changes.open()
     told = (each for each in holds if not _is_administrators_own(context, each))
     for change in islice(told, REPORTED_MAX):
@@ -93,7 +93,7 @@ def _mass_changes(context: AdminContext, is_reported: bool) -> Details:
 
 @changes(ops.AnswerMassChange, password=False)
 async def answer(
-    context: AdminContext, request: AnswerMassChangeRequest, authorize: Authorize
+    context: NodeContext, request: AnswerMassChangeRequest, authorize: Authorize
 ) -> None:
     stops_watching = bool(request.get("stopWatching"))
     if stops_watching:
@@ -105,12 +105,12 @@ async def answer(
     raise bad_request(coded("mass_change.unknown", "No unanswered alert has this ID."))
 
 
-def can_unwatch(context: AdminContext, change: Burst) -> bool:
+def can_unwatch(context: NodeContext, change: Burst) -> bool:
     has_bucket = any(each.id.hex() == change.bucket for each in context.catalog.buckets())
     return has_bucket and context.catalog.key(change.by) is not None
 
 
-async def end_as_intended(context: AdminContext, change: Burst, *, stops_watching: bool) -> None:
+async def end_as_intended(context: NodeContext, change: Burst, *, stops_watching: bool) -> None:
     """The alert ends last, so that a failed request can be repeated."""
     if stops_watching:
         if not can_unwatch(context, change):
@@ -121,14 +121,14 @@ async def end_as_intended(context: AdminContext, change: Burst, *, stops_watchin
 
 
 @changes(ops.SetBucketKeyWatched, password=False)
-async def set_key_watched(context: AdminContext, request: SetBucketKeyWatchedRequest) -> None:
+async def set_key_watched(context: NodeContext, request: SetBucketKeyWatchedRequest) -> None:
     bucket = existing_bucket(context, request["bucketId"])
     key = existing_key(context, request["accessKeyId"])
     await set_watched(context, bucket.id, key.id, is_watched=request["watched"])
 
 
 async def set_watched(
-    context: AdminContext, bucket: BucketId, key_id: str, *, is_watched: bool
+    context: NodeContext, bucket: BucketId, key_id: str, *, is_watched: bool
 ) -> None:
     """Change the bucket's list of exempt keys, and drop the deleted keys from it."""
     catalog = context.catalog

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
 from garage_lite.core.health.remedies import AdminCall, RemedyAction, Situation
@@ -25,8 +26,7 @@ from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.core.workers.retirement import MARK
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
-from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import bad_request, require_mesh
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.core.net.mesh.join_client import preview_cluster, redeem_invitation
@@ -48,7 +48,7 @@ ROWS_SET_ASIDE: Final = ConditionKind("rows_set_aside", "review_set_aside", "nod
 
 
 @finds(ROWS_SET_ASIDE)
-def _set_aside(context: AdminContext, is_reported: bool) -> Details:
+def _set_aside(context: NodeContext, is_reported: bool) -> Details:
     for name in context.membership.awaiting_owner():
         yield {"subject": name, "path": context.membership.set_aside.path(name)}
 
@@ -60,19 +60,19 @@ def _waiting_remedy(waiting: HealthCondition, situation: Situation) -> Iterator[
 
 
 @finds(ConditionKind("retirement_waits", _waiting_remedy))
-def _retirement_waits(context: AdminContext, is_reported: bool) -> Details:
+def _retirement_waits(context: NodeContext, is_reported: bool) -> Details:
     if (wait := context.membership.retirement.wait) is not None:
         yield {"reason": shortened(wait.reason, 300)}
 
 
 @changes(ops.GiveUpRetirementCopy, body=Body.NONE, password=True, refresh=False)
-async def give_up_copy(context: AdminContext, request: None) -> LocalGiveUpRetirementCopyResponse:
+async def give_up_copy(context: NodeContext, request: None) -> LocalGiveUpRetirementCopyResponse:
     await context.membership.retirement.give_up()
     return {}
 
 
 @reads(ops.GetNodeMembership, refresh=False)
-async def get_membership(context: AdminContext, request: None) -> GetNodeMembershipResponse:
+async def get_membership(context: NodeContext, request: None) -> GetNodeMembershipResponse:
     membership = context.membership
     state, rows = membership.state, membership.set_aside
     return {
@@ -102,7 +102,7 @@ def _date_of(name: str) -> str | None:
 
 @reads(ops.PreviewGoingOnAlone, refresh=False)
 async def preview_going_on_alone(
-    context: AdminContext, request: None
+    context: NodeContext, request: None
 ) -> PreviewGoingOnAloneResponse:
     workers, buckets = context.workers, list(context.catalog.buckets())
     found = await count_own_files(context.blocks, context.layout, buckets, COUNT_SECONDS)
@@ -123,7 +123,7 @@ async def preview_going_on_alone(
     }
 
 
-async def _files_of_the_others(context: AdminContext) -> int | None:
+async def _files_of_the_others(context: NodeContext) -> int | None:
     """Ask one node of the other group, or of the cluster that a retired node has left."""
     others = context.membership.other_group() or set(context.layout.history.current.roles)
     peer = min(others.intersection(context.cluster.peers.connected()), default=None)
@@ -142,12 +142,12 @@ async def _files_of_the_others(context: AdminContext) -> int | None:
 
 
 @changes(ops.GoOnAlone, body=Body.NONE, password=True, refresh=False)
-async def go_on_alone(context: AdminContext, request: None) -> None:
+async def go_on_alone(context: NodeContext, request: None) -> None:
     await context.membership.go_on_alone()
 
 
 @changes(ops.JoinClusterAgain, password=True, refresh=False)
-async def join_again(context: AdminContext, request: JoinClusterAgainRequest) -> None:
+async def join_again(context: NodeContext, request: JoinClusterAgainRequest) -> None:
     membership = context.membership
     membership.require(MembershipEvent.JOIN_AGAIN)
     if text := (request.get("invitation") or "").strip():
@@ -162,9 +162,9 @@ async def join_again(context: AdminContext, request: JoinClusterAgainRequest) ->
         raise bad_request(coded("membership.needs_invitation", text))
 
 
-async def _redeem(context: AdminContext, invitation: Invitation) -> LayoutHistory:
+async def _redeem(context: NodeContext, invitation: Invitation) -> LayoutHistory:
     """Connect to the inviting node, whatever either has banned, and return its history."""
-    mesh = context.require_mesh()
+    mesh = require_mesh(context)
     inviter = await _check_inviter(context, invitation)
     await redeem_invitation(invitation, mesh.key, context.storage.entropy)
     before = mesh.admission.members
@@ -178,12 +178,12 @@ async def _redeem(context: AdminContext, invitation: Invitation) -> LayoutHistor
         raise
 
 
-async def _check_inviter(context: AdminContext, invitation: Invitation) -> Peer:
+async def _check_inviter(context: NodeContext, invitation: Invitation) -> Peer:
     """Return the inviting node, if it is in another group of this node's former cluster.
 
     This does not use the invitation up. Raises AdminError, or JoinFailed.
     """
-    mesh = context.require_mesh()
+    mesh = require_mesh(context)
     is_in_group = context.membership.state is Membership.SPLIT
     if invitation.inviter == mesh.key.node or (
         is_in_group and invitation.inviter in context.layout.compared_peers
@@ -204,5 +204,5 @@ async def _check_inviter(context: AdminContext, invitation: Invitation) -> Peer:
 
 
 @changes(ops.DeleteSetAsideRows, password=True, refresh=False)
-async def delete_set_aside(context: AdminContext, request: DeleteSetAsideRowsRequest) -> None:
+async def delete_set_aside(context: NodeContext, request: DeleteSetAsideRowsRequest) -> None:
     await context.membership.delete_set_aside(request["name"])

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import QuorumNotReached, Unavailable
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
 from garage_lite.core.net.lan.port_mapping import RouterPort
@@ -13,8 +14,7 @@ from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.reachability import assess_reachability, is_public
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error
+from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, require_mesh
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.web.admin.api.cluster import (
     CheckReachabilityResponse,
@@ -28,7 +28,7 @@ PORTS: Final = "router-ports"
 
 @changes(ops.SetRouterPort, password=False, refresh=False)
 async def set_router_port(
-    context: AdminContext, request: SetRouterPortRequest
+    context: NodeContext, request: SetRouterPortRequest
 ) -> SetRouterPortResponse:
     """Enable or disable port mapping, which is off by default.
 
@@ -49,16 +49,16 @@ async def set_router_port(
     try:
         await context.settings.change(PORTS, changed)
     except QuorumNotReached:
-        await context.require_mesh().save_port_choice(is_open)
+        await require_mesh(context).save_port_choice(is_open)
     else:
-        await context.require_mesh().save_port_choice(None)
+        await require_mesh(context).save_port_choice(None)
     finally:
         if not is_open:  # after the change, so that no renewal opens it again
             await keeper.close()
     return router_json(keeper)
 
 
-def is_port_mapping_enabled(context: AdminContext) -> bool:
+def is_port_mapping_enabled(context: NodeContext) -> bool:
     if context.mesh is not None and context.mesh.port_choice is not None:
         return context.mesh.port_choice
     return context.facts.node.hex() in (context.catalog.setting(PORTS) or [])
@@ -81,9 +81,9 @@ def router_json(port: RouterPort | None) -> SetRouterPortResponse:
 
 
 @reads(ops.CheckReachability, post=Body.NONE, refresh=False)
-async def check_reachability(context: AdminContext, request: None) -> CheckReachabilityResponse:
+async def check_reachability(context: NodeContext, request: None) -> CheckReachabilityResponse:
     """Request that peers dial this node back. This takes several seconds."""
-    mesh = context.require_mesh()
+    mesh = require_mesh(context)
     port = mesh.bound.port if isinstance(mesh.bound, TcpAddress) else None
     addresses = list(mesh.published_addresses())
     responses = await request_dial_backs(context.cluster, addresses, context.cluster.round_trip)
@@ -111,5 +111,5 @@ async def check_reachability(context: AdminContext, request: None) -> CheckReach
 
 
 @finds(ConditionKind("router_port_closed", "check_router_port"))
-def _closed_port(context: AdminContext, is_reported: bool) -> Details:
+def _closed_port(context: NodeContext, is_reported: bool) -> Details:
     return long_outage(context.router_port.outage() if context.router_port else None, is_reported)

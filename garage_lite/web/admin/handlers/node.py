@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.specs import TABLE_NAMES
@@ -29,7 +30,6 @@ from garage_lite.web.admin.handlers.cluster import (
     storage_limit_json,
 )
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.web.admin.api.node import (
@@ -53,7 +53,7 @@ _COUNT_SECONDS: Final = 3.0
 
 
 @reads(ops.GetNodeInfo, refresh=False)
-async def get_node_info(context: AdminContext, request: None) -> LocalGetNodeInfoResponse:
+async def get_node_info(context: NodeContext, request: None) -> LocalGetNodeInfoResponse:
     facts = context.facts
     role = context.layout.history.current.roles.get(facts.node)
     connection: ConnectionParameters = {"region": facts.region}
@@ -84,7 +84,7 @@ async def get_node_info(context: AdminContext, request: None) -> LocalGetNodeInf
 
 @changes(ops.SetNodeStorageLimit, password=False, refresh=False)
 async def set_storage_limit(
-    context: AdminContext, request: LocalSetNodeStorageLimitRequest
+    context: NodeContext, request: LocalSetNodeStorageLimitRequest
 ) -> LocalSetNodeStorageLimitResponse:
     await context.blocks.files.space.set_limit(request.get("limit"))
     await context.blocks.files.space.wait_until_counted(_COUNT_SECONDS)
@@ -93,7 +93,7 @@ async def set_storage_limit(
 
 @reads(ops.GetNodeStatistics, refresh=False)
 async def get_node_statistics(
-    context: AdminContext, request: None
+    context: NodeContext, request: None
 ) -> LocalGetNodeStatisticsResponse:
     """Return Garage's statistics fields. Those of Merkle trees and insert queues, which do not
     exist here, are zero."""
@@ -168,7 +168,7 @@ def _table_stats(rows: Mapping[int, int]) -> list[NodeTableStats]:
     refresh=False,
     peer_seconds=SNAPSHOT_SECONDS,
 )
-async def create_metadata_snapshot(context: AdminContext, request: None) -> None:
+async def create_metadata_snapshot(context: NodeContext, request: None) -> None:
     if context.layout.history.storage_nodes() == (context.facts.node,):
         await context.workers.snapshot_hold.begin()
     await context.metadata.snapshot(snapshot_name(context.clock.now_us()))
@@ -179,7 +179,7 @@ async def create_metadata_snapshot(context: AdminContext, request: None) -> None
 @changes(
     ops.CompactMetadata, body=Body.NONE, password=False, refresh=False, peer_seconds=COMPACT_SECONDS
 )
-async def compact_metadata(context: AdminContext, request: None) -> LocalCompactMetadataResponse:
+async def compact_metadata(context: NodeContext, request: None) -> LocalCompactMetadataResponse:
     report = await context.metadata.compact()
     return {
         "bytesBefore": report.bytes_before,
@@ -190,7 +190,7 @@ async def compact_metadata(context: AdminContext, request: None) -> LocalCompact
 
 
 @changes(ops.LaunchRepairOperation, password=False, refresh=False)
-async def launch_repair(context: AdminContext, request: LocalLaunchRepairOperationRequest) -> None:
+async def launch_repair(context: NodeContext, request: LocalLaunchRepairOperationRequest) -> None:
     wanted = request["repairType"]
     if isinstance(wanted, dict):
         await context.workers.scrub.command(wanted["scrub"])
@@ -198,10 +198,10 @@ async def launch_repair(context: AdminContext, request: LocalLaunchRepairOperati
         _REPAIRS[wanted](context)
 
 
-def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[AdminContext], None]:
+def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[NodeContext], None]:
     """Return a launcher for a repair that deletes rows based on quorum reads."""
 
-    def launch(context: AdminContext) -> None:
+    def launch(context: NodeContext) -> None:
         if not quorums_intersect(context.layout.lookup):
             raise bad_request(
                 "This repair deletes unreferenced data. It can't run before a layout is applied, "
@@ -219,7 +219,7 @@ def _quorum_repair(make: Callable[[TableCoordinator], Repair]) -> Callable[[Admi
     return launch
 
 
-def _launch(context: AdminContext, worker: Worker, paused_while: Callable[[], bool] = bool) -> None:
+def _launch(context: NodeContext, worker: Worker, paused_while: Callable[[], bool] = bool) -> None:
     """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.workers.runner.status():
         if status.name == worker.name and status.state not in ENDED:
@@ -227,7 +227,7 @@ def _launch(context: AdminContext, worker: Worker, paused_while: Callable[[], bo
     context.workers.runner.add(worker, paused_while=paused_while)
 
 
-_REPAIRS: Final[dict[str, Callable[[AdminContext], None]]] = {
+_REPAIRS: Final[dict[str, Callable[[NodeContext], None]]] = {
     "tables": lambda here: here.workers.sync_tables(),
     "blocks": lambda here: _launch(here, BlockRepairWorker(here.blocks)),
     "versions": _quorum_repair(VersionRepair),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.model.object_lock.configuration import (
     DefaultRetention,
     LockMode,
@@ -10,7 +11,6 @@ from garage_lite.core.model.object_lock.configuration import (
 from garage_lite.core.store.bucket_settings import MAX_RETENTION
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import changes
 lazy from garage_lite.web.admin.api.bucket_settings import (
@@ -22,7 +22,7 @@ lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse
 
 @changes(ops.SetBucketObjectLock, password=False)
 async def set_object_lock(
-    context: AdminContext, request: SetBucketObjectLockRequest
+    context: NodeContext, request: SetBucketObjectLockRequest
 ) -> GetBucketInfoResponse:
     bucket = existing_bucket(context, request["bucketId"])
     default, remove = None, request.get("removeDefaultRetention")
@@ -38,7 +38,7 @@ async def set_object_lock(
 
 @changes(ops.SetBucketMaxRetention, password=False)
 async def set_max_retention(
-    context: AdminContext, request: SetBucketMaxRetentionRequest
+    context: NodeContext, request: SetBucketMaxRetentionRequest
 ) -> GetBucketInfoResponse:
     bucket = existing_bucket(context, request["bucketId"])
     days, remove = request.get("days"), bool(request.get("remove"))

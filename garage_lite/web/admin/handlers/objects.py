@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import NoSuchKey
 from garage_lite.core.ids import BucketId, DataId, VersionId
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
@@ -15,7 +16,6 @@ from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.table.version_history import decode_versions
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import reads
@@ -36,7 +36,7 @@ VERSIONS_MAX: Final = 1000
 
 @reads(ops.InspectObject)
 async def inspect_object(
-    context: AdminContext, request: InspectObjectParameters
+    context: NodeContext, request: InspectObjectParameters
 ) -> InspectObjectResponse:
     bucket = existing_bucket(context, request["bucketId"])
     key = request["key"]
@@ -61,7 +61,7 @@ async def inspect_object(
     return {"bucketId": bucket.id.hex(), "key": key, "versions": shown}
 
 
-async def _first_rows(context: AdminContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
+async def _first_rows(context: NodeContext, prefix: bytes) -> list[tuple[bytes, bytes]]:
     """Return the first VERSIONS_MAX rows with this prefix. For an object, these are its newest
     versions."""
     found: list[tuple[bytes, bytes]] = []
@@ -119,7 +119,7 @@ def _with_lists(
 
 
 async def _blocks_json(
-    context: AdminContext, bucket: BucketId, version: ObjectVersion, limit: int
+    context: NodeContext, bucket: BucketId, version: ObjectVersion, limit: int
 ) -> list[InspectObjectBlock]:
     overhead = ENCRYPTION_OVERHEAD if version.meta.encryption else 0
     found: list[InspectObjectBlock] = []

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 
 OLD_DATA_DATES: Final[ServiceKey[Callable[[], list[int] | None]]] = ServiceKey()
 """Returns when each earlier node's data was set aside (ms), or None before the disks have been
@@ -14,7 +15,7 @@ examined. Only an appliance has it."""
 
 
 @finds(ConditionKind("old_data_kept", "delete_old_data", "settings/disks"))
-def _old_data(context: AdminContext, is_reported: bool) -> Details:
+def _old_data(context: NodeContext, is_reported: bool) -> Details:
     if (read_dates := context.services.find(OLD_DATA_DATES)) is None:
         return
     dates = read_dates()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.health.conditions import NODE_OFF
 from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
 from garage_lite.core.health.remedies import RemedyAction, Situation
@@ -12,7 +13,6 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.peer_warnings import OldPeer
 from garage_lite.core.wire.hello import PREVIOUS_VERSION
 from garage_lite.web.admin.handlers.health_probes import display_name
-from garage_lite.web.admin.protocol.context import AdminContext
 
 
 def _remedy(too_old: HealthCondition, situation: Situation) -> Iterator[RemedyAction]:
@@ -32,17 +32,17 @@ NODE_TOO_OLD: Final = ConditionKind(
 )
 
 
-def too_old_ids(context: AdminContext) -> set[str]:
+def too_old_ids(context: NodeContext) -> set[str]:
     """Return the hex ids of those nodes. They run, so nobody should be told to turn them on."""
     return {node.hex() for node in _refused(context)}
 
 
-def _refused(context: AdminContext) -> dict[NodeId, OldPeer]:
+def _refused(context: NodeContext) -> dict[NodeId, OldPeer]:
     return context.mesh.warnings.too_old() if context.mesh is not None else {}
 
 
 @finds(NODE_TOO_OLD)
-def _too_old(context: AdminContext, is_reported: bool) -> Details:
+def _too_old(context: NodeContext, is_reported: bool) -> Details:
     for node, peer in sorted(_refused(context).items()):
         name, history = display_name(context, node) or peer.hostname, context.layout.history
         yield {

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.ids import VERSION_ID_BYTES, VersionId
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.listing.pages import VersionListMarker
@@ -15,7 +16,6 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
 from garage_lite.web.admin.handlers.workers import LIFECYCLE
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import reads
 lazy from garage_lite.web.admin.api.bucket_settings import (
@@ -35,25 +35,25 @@ _STATE: Final = rf"[0-9]{{1,19}}(?:-[0-9a-f]{{{2 * VERSION_ID_BYTES}}})?"
     members=MemberRule(Scope.BUCKET, listing="s3:ListBucket", whole_response=True),
 )
 async def get_upload_usage(
-    context: AdminContext, request: GetBucketUploadUsageParameters
+    context: NodeContext, request: GetBucketUploadUsageParameters
 ) -> BucketUploadUsage:
     bucket = existing_bucket(context, request["bucketId"])
     after = request.get("after") or start_cursor(context)
     return await _run_steps(context, bucket, after, aborter=None)
 
 
-def start_cursor(context: AdminContext) -> str:
+def start_cursor(context: NodeContext) -> str:
     """Return the cursor with which to begin in any bucket. It carries the present time."""
     return format_cursor(START, context.clock.now_ms())
 
 
-async def abort_some(context: AdminContext, bucket: Bucket, after: str) -> BucketUploadUsage:
+async def abort_some(context: NodeContext, bucket: Bucket, after: str) -> BucketUploadUsage:
     """Abort the next uploads that were abandoned at the cursor's time, and return their totals."""
     return await _run_steps(context, bucket, after, context.uploads)
 
 
 async def _run_steps(
-    context: AdminContext, bucket: Bucket, after: str, aborter: Uploads | None
+    context: NodeContext, bucket: Bucket, after: str, aborter: Uploads | None
 ) -> BucketUploadUsage:
     marker, state = parse_cursor(after, _STATE)
     begun_ms, _, upload_id = state.partition("-")
@@ -73,7 +73,7 @@ async def _run_steps(
     return {"oldUploads": totals.uploads, "oldUploadBytes": totals.size, "next": following}
 
 
-def _limited_to_trusted_days(context: AdminContext, time_ms: int) -> int:
+def _limited_to_trusted_days(context: NodeContext, time_ms: int) -> int:
     """Leave out the days that lifecycle rules do not trust yet, as after a start with a clock that
     is weeks ahead."""
     worker = context.services.find(LIFECYCLE)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import SHORT_ID_DIGITS, NodeId
 from garage_lite.core.model.settings import CLUSTER
@@ -17,8 +18,7 @@ from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.layout import node_id
-from garage_lite.web.admin.protocol.context import AdminContext
-from garage_lite.web.admin.protocol.errors import bad_request
+from garage_lite.web.admin.protocol.errors import bad_request, require_mesh
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.web.admin.api.cluster import (
@@ -42,11 +42,11 @@ _NOT_AN_ID: Final = (
 
 
 @changes(ops.ConnectClusterNodes, body=Body.LIST, password=False, refresh=False)
-async def connect_nodes(context: AdminContext, request: list[str]) -> ConnectClusterNodesResponse:
+async def connect_nodes(context: NodeContext, request: list[str]) -> ConnectClusterNodesResponse:
     """Connect to each `<id>@<address>` in turn, and return the success or error of each."""
     if len(request) > PEERS_MAX:
         raise bad_request(f"at most {PEERS_MAX} nodes can be connected at once")
-    mesh = context.require_mesh()
+    mesh = require_mesh(context)
     return [await _connect(mesh, text) for text in request]
 
 
@@ -64,12 +64,12 @@ async def _connect(mesh: Mesh, text: str) -> ConnectNodeResponse:
 
 @changes(ops.InviteClusterNode, password=False, refresh=False)
 async def invite_node(
-    context: AdminContext, request: InviteClusterNodeRequest
+    context: NodeContext, request: InviteClusterNodeRequest
 ) -> InviteClusterNodeResponse:
     """Create an invitation for one new node."""
     context.layout.refuse_if_removed()
     seconds = request.get("expiresInSecs")
-    made = await context.require_mesh().invite(INVITATION_SECONDS if seconds is None else seconds)
+    made = await require_mesh(context).invite(INVITATION_SECONDS if seconds is None else seconds)
     invitation = made.with_names(cluster_name(context), context.facts.hostname)
     return {
         "id": invitation_id(network_key(invitation.secret)),
@@ -80,7 +80,7 @@ async def invite_node(
     }
 
 
-def cluster_name(context: AdminContext) -> str:
+def cluster_name(context: NodeContext) -> str:
     """Return the cluster's display name, or "" if it has none."""
     match context.catalog.setting(CLUSTER):
         case {"name": str() as name}:
@@ -89,19 +89,19 @@ def cluster_name(context: AdminContext) -> str:
 
 
 @reads(ops.ListClusterInvitations, refresh=False)
-async def list_invitations(context: AdminContext, request: None) -> ListClusterInvitationsResponse:
+async def list_invitations(context: NodeContext, request: None) -> ListClusterInvitationsResponse:
     """List this node's valid invitations, ordered by expiration."""
-    found = sorted(context.require_mesh().admission.invitations(), key=lambda each: each.expires_us)
+    found = sorted(require_mesh(context).admission.invitations(), key=lambda each: each.expires_us)
     return [_invitation_json(each) for each in found]
 
 
 @changes(ops.RevokeClusterInvitation, password=False, refresh=False)
 async def revoke_invitation(
-    context: AdminContext, request: ClusterInvitationId
+    context: NodeContext, request: ClusterInvitationId
 ) -> RevokeClusterInvitationResponse:
     """Revoke the invitation with the given id prefix, and return it."""
     prefix = request["id"]
-    return _invitation_json(await context.require_mesh().admission.revoke(prefix.lower()))
+    return _invitation_json(await require_mesh(context).admission.revoke(prefix.lower()))
 
 
 def _invitation_json(invitation: OpenInvitation) -> ClusterInvitation:
@@ -113,26 +113,26 @@ def _invitation_json(invitation: OpenInvitation) -> ClusterInvitation:
 
 
 @changes(ops.AdmitClusterNode, password=False, refresh=False, audit_id="node")
-async def admit_node(context: AdminContext, request: ClusterNodeId) -> None:
+async def admit_node(context: NodeContext, request: ClusterNodeId) -> None:
     """Admit a node by its public key, even if it was removed earlier."""
     node = _named_node(context, request["id"])
-    await context.require_mesh().admission.admit(node)
+    await require_mesh(context).admission.admit(node)
 
 
 @changes(ops.RemoveClusterNode, password=False, refresh=False, audit_id="node")
-async def remove_node(context: AdminContext, request: ClusterNodeId) -> None:
+async def remove_node(context: NodeContext, request: ClusterNodeId) -> None:
     """Ban a node's key from the cluster until it is admitted again."""
     node = _named_node(context, request["id"])
-    await context.require_mesh().admission.remove(node)
+    await require_mesh(context).admission.remove(node)
 
 
-def _named_node(context: AdminContext, text: str) -> NodeId:
+def _named_node(context: NodeContext, text: str) -> NodeId:
     """Return the node with this id, or the present or former member with this short id.
 
     No command lists the full id of an unreachable node once it has lost its role.
     """
     history = context.layout.history
-    members = set(context.require_mesh().admission.members.entries)
+    members = set(require_mesh(context).admission.members.entries)
     for version in (*history.retired, *history.active):
         members.update(version.roles)
     found = [node for node in members if node.hex()[:SHORT_ID_DIGITS] == text.lower()]

@@ -18,6 +18,7 @@ from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.context import AdminContext
+from garage_lite.web.admin.protocol.errors import require_mesh
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 from garage_lite.web.i18n import translate
@@ -33,7 +34,7 @@ _LINE_CHARS: Final = 72
 @changes(ops.CreateRecoveryKit, body=Body.NONE, password=True, refresh=False)
 async def create_kit(context: AdminContext, request: None) -> CreateRecoveryKitResponse:
     """Return a recovery kit and its passphrase. Both are returned only once and are not stored."""
-    mesh = context.require_mesh()
+    mesh = require_mesh(context)
     keys = await context.storage.keyring.keys_for_kit()
     kit = _kit(context, mesh, await asyncio.to_thread(context.config_text), keys)
     random = context.storage.entropy.token

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from functools import reduce
 from typing import Final, NamedTuple
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.ids import PARTITIONS, NodeId
 from garage_lite.core.layout.assign import Assignment
 from garage_lite.core.layout.version import LayoutVersion
@@ -14,7 +15,6 @@ from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.cluster import Disk, nodes_json
 from garage_lite.web.admin.handlers.layout import align_columns
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.operation import reads
 lazy from garage_lite.web.admin.api.cluster import (
     FreeSpaceResp,
@@ -41,7 +41,7 @@ class _FreeSpace(NamedTuple):
 
 # A count may lag by a moment, and the overview must not wait for nodes that hang.
 @reads(ops.GetClusterStatistics, refresh=False)
-async def get_statistics(context: AdminContext, request: None) -> GetClusterStatisticsResponse:
+async def get_statistics(context: NodeContext, request: None) -> GetClusterStatisticsResponse:
     totals = await stored_totals(context)
     nodes = await nodes_json(context)
     current = context.layout.history.current
@@ -58,13 +58,13 @@ async def get_statistics(context: AdminContext, request: None) -> GetClusterStat
     }
 
 
-async def stored_totals(context: AdminContext) -> Counters:
+async def stored_totals(context: NodeContext) -> Counters:
     """Return the summed counters of all buckets. Raises QuorumNotReached."""
     found = await context.buckets.counters_of([bucket.id for bucket in context.catalog.buckets()])
     return reduce(Counters.plus, found.values(), Counters())
 
 
-async def free_data_bytes(context: AdminContext) -> int:
+async def free_data_bytes(context: NodeContext) -> int:
     current = context.layout.history.current
     return _free_space(current, current.data, await nodes_json(context), _DATA).available
 
@@ -94,7 +94,7 @@ def _free_space(
 
 
 def _freeform(
-    context: AdminContext,
+    context: NodeContext,
     nodes: Nodes,
     totals: Counters,
     data: _FreeSpace,

@@ -6,6 +6,7 @@ import logging
 import re
 from typing import Final
 
+from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import DiskFull, NotAllowedHere
 from garage_lite.core.limits import STORED_KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket, Versioning
@@ -20,7 +21,6 @@ from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition,
 from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
-from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -49,7 +49,7 @@ _POSITION: Final = (
     members=MemberRule(Scope.BUCKET, actions=("s3:PutBucketVersioning",), when_full=True),
 )
 async def set_versioning(
-    context: AdminContext, request: BucketAccessSwitchRequest
+    context: NodeContext, request: BucketAccessSwitchRequest
 ) -> GetBucketInfoResponse:
     """Enable or suspend versioning. A bucket that never had it stays unversioned."""
     bucket, enabled = existing_bucket(context, request["bucketId"]), request["enabled"]
@@ -64,7 +64,7 @@ async def set_versioning(
     members=MemberRule(Scope.BUCKET, listing="s3:ListBucketVersions", whole_response=True),
 )
 async def get_usage(
-    context: AdminContext, request: GetBucketVersionUsageParameters
+    context: NodeContext, request: GetBucketVersionUsageParameters
 ) -> BucketVersionUsage:
     bucket = existing_bucket(context, request["bucketId"])
     start, state = parse_cursor(request.get("after"), "d?")
@@ -99,19 +99,19 @@ async def get_usage(
         whole_response=True,
     ),
 )
-async def empty_bucket(context: AdminContext, request: EmptyBucketRequest) -> EmptyBucketResponse:
+async def empty_bucket(context: NodeContext, request: EmptyBucketRequest) -> EmptyBucketResponse:
     bucket = existing_bucket(context, request["bucketId"])
     return await empty_some(context, bucket, request.get("after"), "all")
 
 
-def emptying_start(context: AdminContext) -> str:
+def emptying_start(context: NodeContext) -> str:
     """Return the cursor with which to begin in any bucket, for a confirmation that is given now."""
     given = context.storage.tables.timestamps.confirmation()
     return format_cursor(START, f"{Phase.UPLOADS}-{given.created_ms}-{given.created_clock}")
 
 
 async def empty_some(
-    context: AdminContext, bucket: Bucket, after: str | None, extent: Extent
+    context: NodeContext, bucket: Bucket, after: str | None, extent: Extent
 ) -> EmptyBucketResponse:
     """The first request is the confirmation, and the cursor carries its time."""
     marker, state = parse_cursor(after, rf"(?:{'|'.join(Phase)})(?:-[0-9]{{1,19}}-[0-9]{{1,19}})?")
@@ -152,7 +152,7 @@ async def empty_some(
     }
 
 
-async def _note_emptied(context: AdminContext, bucket: Bucket, at_ms: int) -> None:
+async def _note_emptied(context: NodeContext, bucket: Bucket, at_ms: int) -> None:
     """Tell later restores that the versions do not reach back further."""
     try:
         if emptied_ms(bucket) != at_ms:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.context.node import NodeContext
+from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.web.admin.api import ops
-from garage_lite.web.admin.protocol.context import AdminContext, ServiceKey
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.web.admin.api.node import (
@@ -29,20 +30,20 @@ LIFECYCLE: Final = ServiceKey[LifecycleWorker]()
 
 
 @finds(ConditionKind("lifecycle_paused", "check_date", "settings/system"))
-def _lifecycle_paused(context: AdminContext, is_reported: bool) -> Details:
+def _lifecycle_paused(context: NodeContext, is_reported: bool) -> Details:
     if (worker := context.services.find(LIFECYCLE)) and (date := worker.held_at()):
         yield {"until": date}
 
 
 @finds(ConditionKind("lifecycle_restored", "check_rules", "buckets"))
-def _lifecycle_restored(context: AdminContext, is_reported: bool) -> Details:
+def _lifecycle_restored(context: NodeContext, is_reported: bool) -> Details:
     if (worker := context.services.find(LIFECYCLE)) and worker.waits_after_restore():
         yield {}
 
 
 @reads(ops.ListWorkers, post=Body.MEMBER, refresh=False)
 async def list_workers(
-    context: AdminContext, request: LocalListWorkersRequest
+    context: NodeContext, request: LocalListWorkersRequest
 ) -> LocalListWorkersResponse:
     busy_only, error_only = request.get("busyOnly"), request.get("errorOnly")
     return [
@@ -55,7 +56,7 @@ async def list_workers(
 
 @reads(ops.GetWorkerInfo, post=Body.MEMBER, refresh=False)
 async def get_worker(
-    context: AdminContext, request: LocalGetWorkerInfoRequest
+    context: NodeContext, request: LocalGetWorkerInfoRequest
 ) -> LocalGetWorkerInfoResponse:
     wanted = request["id"]
     for status in context.workers.runner.status():
@@ -73,7 +74,7 @@ def _state_json(status: WorkerStatus) -> WorkerStateResp:
     return "done" if status.state is WorkerState.DONE else "idle"
 
 
-def worker_json(context: AdminContext, status: WorkerStatus) -> WorkerInfoResp:
+def worker_json(context: NodeContext, status: WorkerStatus) -> WorkerInfoResp:
     last_error: WorkerLastError | None = None
     if status.last_error is not None:
         ago_us = context.clock.now_us() - (status.last_error_us or 0)
@@ -100,7 +101,7 @@ def worker_json(context: AdminContext, status: WorkerStatus) -> WorkerInfoResp:
 
 @reads(ops.GetWorkerVariable, post=Body.MEMBER, refresh=False)
 async def get_variable(
-    context: AdminContext, request: LocalGetWorkerVariableRequest
+    context: NodeContext, request: LocalGetWorkerVariableRequest
 ) -> LocalGetWorkerVariableResponse:
     name = request.get("variable")
     return (
@@ -112,7 +113,7 @@ async def get_variable(
 
 @changes(ops.SetWorkerVariable, password=False, refresh=False)
 async def set_variable(
-    context: AdminContext, request: LocalSetWorkerVariableRequest
+    context: NodeContext, request: LocalSetWorkerVariableRequest
 ) -> LocalSetWorkerVariableResponse:
     name, value = request["variable"], request["value"]
     await context.workers.variables.set(name, value)

@@ -2,7 +2,7 @@
 
 operation    the declaration of an operation
 members      what a declaration lets a member do
-context      the node's services, as the operations see them
+context      the node's context with the tokens and the table of operations
 fields       ids and timestamps
 validation   checks a request against its type
 errors       error codes and HTTP statuses

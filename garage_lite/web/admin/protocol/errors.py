@@ -11,6 +11,8 @@ from typing import Final
 from garage_lite.core import errors as core
 from garage_lite.core.health.backups import PassphraseRequired
 from garage_lite.core.text.coded import CodedText, code_of, coded, pack_codes
+lazy from garage_lite.context.node import NodeContext
+lazy from garage_lite.core.net.mesh.mesh import Mesh
 lazy from garage_lite.web.admin.api.common import ErrorDescription
 
 STATUS: Final[dict[str, int]] = {
@@ -108,6 +110,22 @@ class Malformed(AdminError):
 
 def bad_request(message: str) -> AdminError:
     return AdminError("InvalidRequest", message)
+
+
+def available[T](service: T | None) -> T:
+    """Raises AdminError if the node does not run as a process, and so has no services."""
+    if service is None:
+        raise AdminError("NotImplemented", "This service is not available on this node.")
+    return service
+
+
+def require_mesh(context: NodeContext) -> Mesh:
+    if context.mesh is None:
+        raise AdminError(
+            "NotImplemented",
+            "This node has no RPC listener, so it can't connect to other nodes.",
+        )
+    return context.mesh
 
 
 def cause_of(error: core.GarageLiteError) -> str | None:

@@ -21,7 +21,7 @@ type Run[Request, Response] = (
     Callable[[Any, Request], Awaitable[Response]]
     | Callable[[Any, Request, Authorize], Awaitable[Response]]
 )
-"""The function of an operation. Its first argument is the AdminContext."""
+"""The function of an operation. Its first argument is the NodeContext."""
 Variant = Callable[[Mapping[str, Any]], str | None]
 
 PEER_SECONDS: Final = 20.0

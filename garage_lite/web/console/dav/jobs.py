@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from garage_lite.context.services import FOLDER_JOBS
 from garage_lite.core.model.accounts import NODE_ADMIN
 from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.transfer import Reason
 from garage_lite.core.workers.folders.record import Record, Request, Stop
 from garage_lite.core.workers.folders.service import FolderJobs
-from garage_lite.web.admin.protocol.context import FOLDER_JOBS
+from garage_lite.web.admin.protocol.errors import available
 from garage_lite.web.console.dav.errors import DavError, not_transferred
 from garage_lite.web.console.dav.request import DavRequest
 from garage_lite.web.i18n import translate
@@ -33,7 +34,7 @@ class Jobs:
 
     @classmethod
     async def of(cls, request: DavRequest) -> Jobs:
-        return cls(request, await request.node.admin.services.require(FOLDER_JOBS).get())
+        return cls(request, await available(request.node.admin.services.find(FOLDER_JOBS)).get())
 
     @property
     def seconds_left(self) -> float:

@@ -29,6 +29,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.context.services import Backups
 from garage_lite.core.disk.fs.mounts import disk_holding, shares_disk
 from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.health.backups import (
@@ -44,7 +45,6 @@ from garage_lite.privileged.protocol import BACKUPS, Refused, Volume, attached_v
 from garage_lite.web.admin import operations
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
-from garage_lite.web.admin.protocol.context import Backups
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json

@@ -20,6 +20,7 @@ from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, Wro
 from garage_lite.outgoing.client import SHORT_SECONDS, direct_route, new_session
 from garage_lite.outgoing.failures import FAILURES, classify
 from garage_lite.web.admin.handlers.peers import cluster_name
+from garage_lite.web.admin.protocol.errors import require_mesh
 from garage_lite.web.console.auth.setup_code import normalize_code
 from garage_lite.web.console.state.context import AttachedNode
 
@@ -55,7 +56,7 @@ async def pair_with(
     `wishes` has its "zone" and "offlineReading".
     Raises WrongCode, or Unavailable with the machine's reason.
     """
-    mesh = node.admin.require_mesh()
+    mesh = require_mesh(node.admin)
     # Send the same headers as one of the machine's own pages would.
     headers = {"Origin": target.url, "X-Garage-Lite": "1"}
     session = new_session(ENTER_SECONDS, route=direct_route, headers=headers, base_url=target.url)

@@ -32,6 +32,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from garage_lite.context.services import FOLDER_JOBS
 from garage_lite.core.errors import DiskUnavailable, OperationAborted
 from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.bin import BinSelection
@@ -45,8 +46,7 @@ from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.folders.record import EXAMPLES_MAX, Kind, Record, Request, Stop, Tally
 from garage_lite.core.workers.folders.run import NAMED_MAX
 from garage_lite.core.workers.folders.service import FolderJobs
-from garage_lite.web.admin.protocol.context import FOLDER_JOBS
-from garage_lite.web.admin.protocol.errors import AdminError, bad_request
+from garage_lite.web.admin.protocol.errors import AdminError, available, bad_request
 from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.objects.request import (
     files_in,
@@ -73,7 +73,7 @@ _TIME_MS_MAX: Final = 10**17
 
 async def folder_jobs(ctx: RequestContext) -> FolderJobs:
     try:
-        return await ctx.node.admin.services.require(FOLDER_JOBS).get()
+        return await available(ctx.node.admin.services.find(FOLDER_JOBS)).get()
     except OSError as error:
         raise DiskUnavailable(
             coded("folder_job.unread", "The saved jobs can't be read: {why}", why=str(error))

@@ -18,6 +18,7 @@ from urllib.parse import parse_qsl
 
 from aiohttp import web
 
+from garage_lite.context.services import Services
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
 from garage_lite.core.model.accounts import NODE_ADMIN, Account
 from garage_lite.core.ports import Clock, Entropy, Files
@@ -27,7 +28,7 @@ from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.pairing.protocol import PairingResponder
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
-from garage_lite.web.admin.protocol.context import AdminContext, Services
+from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.operation import AdminOperation
 from garage_lite.web.admin.service import DOCUMENT, AdminEndpoint

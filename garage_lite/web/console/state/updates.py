@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 
+from garage_lite.context.services import ServiceKey
 from garage_lite.updates.manifest import UpdateHeader
-from garage_lite.web.admin.protocol.context import ServiceKey
 
 
 class Updates(Protocol):

@@ -20,6 +20,7 @@ from garage_lite.core.text.passwords import LENGTH_MAX, LENGTH_MIN, password_pro
 from garage_lite.updates import key
 from garage_lite.updates.settings import MODES, UTC_OFFSETS, UpdateSettings, save_settings
 from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
+from garage_lite.web.admin.protocol.errors import available
 from garage_lite.web.admin.request_log import NOTE, WRONG_CODE
 from garage_lite.web.console.handlers.credentials import require_home
 from garage_lite.web.console.handlers.login import start_session
@@ -138,7 +139,7 @@ ROUTES: Final = (
 
 
 def _finds_releases(ctx: RequestContext) -> bool:
-    return ctx.console.services.require(UPDATES).finds_releases()
+    return available(ctx.console.services.find(UPDATES)).finds_releases()
 
 
 def update_question(ctx: RequestContext, chosen: str) -> str:

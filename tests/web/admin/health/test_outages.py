@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from garage_lite.context.services import FOLDER_JOBS
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.health.conditions import DISK_FULL, conditions
 from garage_lite.core.health.events import HealthEvent, Transition
@@ -22,7 +23,6 @@ from garage_lite.services.alerts.outbox import UNSENT_MAX, Outbox
 from garage_lite.services.auto_update.operations import AUTO_UPDATE
 from garage_lite.services.friends.operations import FRIENDS
 from garage_lite.services.transfer.importing.operations import IMPORTS
-from garage_lite.web.admin.protocol.context import FOLDER_JOBS
 from tests.core.health.services import loaded, observing
 from tests.core.tables_on_disk import TurnedClock
 from tests.outgoing.outages import BUG, FAILURES, outage
