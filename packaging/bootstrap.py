@@ -7,18 +7,19 @@
 `run` calls `garage-lite quick-start`, which runs a node on loopback in the foreground. `test`
 runs the standard tier of the tests, or with `--long` the long tier; see `testrun.py`. Both first
 install what they need (see `environment.py`), so this script imports only the standard library.
-Python 3.6 can still parse it, and is then told which version is needed.
+Python 3.6 can still run it far enough to say how to get the version that is needed.
 """
 
 import argparse
 import os
+import shlex
 import sys
 
 PYTHON_MIN = (3, 15)
 
 
 def main() -> None:
-    refusal = unsupported(sys.platform, sys.version_info[:2])
+    refusal = unsupported(sys.platform, sys.version_info[:2], sys.argv)
     if refusal:
         sys.exit(refusal)
     arguments, pytest_arguments = parse_arguments(sys.argv[1:])
@@ -29,8 +30,8 @@ def main() -> None:
     sys.exit(testrun.run(arguments.long, pytest_arguments, selection=arguments.selection))
 
 
-def unsupported(platform: str, version: "tuple[int, int]") -> str:
-    """Why this system or Python can't run a node, or "" if it can."""
+def unsupported(platform: str, version: "tuple[int, int]", command: "list[str]") -> str:
+    """Why this system or Python can't run `command` and what to do instead, or "" if it can."""
     if platform != "linux":
         return (
             "Garage Lite runs only on Linux, so use its container on this system:"
@@ -38,7 +39,13 @@ def unsupported(platform: str, version: "tuple[int, int]") -> str:
         )
     if version < PYTHON_MIN:
         needed, found = (".".join(map(str, each)) for each in (PYTHON_MIN, version))
-        return f"Garage Lite needs Python {needed} or newer, but {sys.executable} is {found}."
+        words = " ".join(map(shlex.quote, command))
+        return (
+            f"Garage Lite needs Python {needed} or newer, but {sys.executable} is {found}.\n"
+            "Install uv (https://docs.astral.sh/uv/), which downloads that Python, and run:\n"
+            f"    uv run --no-project --python {needed} {words}\n"
+            "The single file runs a node without Python: see garage_lite/web/manual/install.md."
+        )
     return ""
 
 

@@ -1,6 +1,6 @@
 """Installs Debian packages and virtual environments.
 
-It imports only the standard library, so it runs on a Debian 12 that has neither pip nor venv yet.
+It imports only the standard library, because it runs before anything is installed.
 Only root gets Debian packages installed: nothing here calls sudo.
 """
 
@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import functools
 import hashlib
-import importlib.util
 import os
 import shutil
 import subprocess
@@ -19,6 +18,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 VENV = ROOT / ".venv"
+BASE_PYTHON = Path(sys.executable).resolve()
+"""This Python outside any virtual environment. `uv run` starts us in `.venv`, which we may have
+to delete and make again."""
 LOCK = ROOT / "packaging" / "lock"
 """The version and hashes of every package from PyPI. `lock/renew` writes these files."""
 APPLICATIONS = {
@@ -27,7 +29,6 @@ APPLICATIONS = {
 }
 """Virtual environments for the applications that the tests run, and their lock files."""
 MINIO_CLIENT = ROOT / "build" / "minio-client" / "bin" / "mc"
-NEWEST_PYTHON = ROOT / "build" / "newest-python" / "bin" / "python3"
 HELM = ROOT / "build" / "helm" / "bin" / "helm"
 GECKODRIVER = ROOT / "build" / "geckodriver" / "bin" / "geckodriver"
 RCLONE = ROOT / "build" / "rclone" / "bin" / "rclone"
@@ -37,7 +38,6 @@ NODE_MAJOR = 26
 S3FS = ROOT / "build" / "s3fs" / "bin" / "s3fs"
 CONDA_PACKAGES = {
     MINIO_CLIENT: "minio-client",
-    NEWEST_PYTHON: "python=3.15",
     HELM: "kubernetes-helm",
     GECKODRIVER: "geckodriver",
     RCLONE: "rclone>=1.73",
@@ -199,7 +199,10 @@ def ensure_applications() -> None:
 
 def ensure_from_conda(program: Path) -> bool:
     """Install one of CONDA_PACKAGES into the checkout. Returns False without micromamba."""
-    package, prefix = CONDA_PACKAGES[program], program.parents[1]
+    return _ensure_conda_package(CONDA_PACKAGES[program], program.parents[1])
+
+
+def _ensure_conda_package(package: str, prefix: Path) -> bool:
     stamp = prefix / "installed"
     if stamp.exists() and stamp.read_text() == package:
         return True
@@ -213,16 +216,30 @@ def ensure_from_conda(program: Path) -> bool:
     return True
 
 
-def ensure_listed(directory: Path, listing: Path) -> None:
-    """Make a virtual environment with the packages of a lock file."""
+def find_python(version: str) -> Path | None:
+    """Return another Python, such as "3.14", from PATH or else from conda-forge.
+
+    Returns None if PATH has neither that Python nor micromamba.
+    """
+    # pyenv has a command for each installed version, but it fails unless that version is selected.
+    found = shutil.which(f"python{version}")
+    if found and _version_of(Path(found)).startswith(f"{version}."):
+        return Path(found)
+    prefix = ROOT / "build" / f"python-{version}"
+    is_installed = _ensure_conda_package(f"python={version}", prefix)
+    return prefix / "bin" / "python3" if is_installed else None
+
+
+def ensure_listed(directory: Path, listing: Path, base: Path = BASE_PYTHON) -> None:
+    """Make a virtual environment of the interpreter `base`, with the packages of a lock file."""
     stamp = directory / "installed"
-    listed = listing.read_text()
-    if stamp.exists() and stamp.read_text() == listed:
+    wanted = f"{_version_of(base)}\n{listing.read_text()}"
+    if (directory / "bin" / "python").exists() and stamp.exists() and stamp.read_text() == wanted:
         return
-    _ensure_pip(directory)
+    _ensure_pip(directory, base)
     say(f"installing {listing.stem}")
     _pip_install(directory, "--require-hashes", "-r", listing)
-    stamp.write_text(listed)
+    stamp.write_text(wanted)
 
 
 def _pip_install(directory: Path, *arguments: str | Path) -> None:
@@ -231,50 +248,29 @@ def _pip_install(directory: Path, *arguments: str | Path) -> None:
     run([directory / "bin" / "python", *install, *arguments])
 
 
-def _ensure_pip(directory: Path) -> None:
-    """Create a virtual environment in `directory`, unless it has a working one of this Python."""
-    python = directory / "bin" / "python"
-    if _works(python):
+def _ensure_pip(directory: Path, base: Path = BASE_PYTHON) -> None:
+    """Create a virtual environment in `directory`, unless it has a working one of `base`."""
+    if _works(directory / "bin" / "python", base):
         return
+    if not _version_of(base, having="ensurepip"):
+        raise SystemExit(
+            f"{base} can't make virtual environments."
+            " Install its venv package (on Debian: python3-venv), and run this command again."
+        )
     say(f"making {directory.name}")
     shutil.rmtree(directory, ignore_errors=True)
     try:
         directory.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise SystemExit(f"can't create {directory}: {error.strerror}") from None
-    if importlib.util.find_spec("ensurepip"):
-        run([sys.executable, "-m", "venv", directory])
-        return
-    run([sys.executable, "-m", "venv", "--without-pip", directory])
-    with tempfile.TemporaryDirectory() as scratch:
-        wheel = _download_debian_pip(Path(scratch))
-        run([python, wheel / "pip", "install", "-q", "--no-index", "--no-cache-dir", wheel])
+    run([base, "-m", "venv", directory])
 
 
-def _download_debian_pip(scratch: Path) -> Path:
-    """Return pip's wheel, which Debian's Python lacks without python3-venv. This needs no root.
-
-    apt checks the download as usual, but keeps its package lists in `scratch`.
-    """
-    say("this Python has no pip, so downloading Debian's python3-pip-whl without installing it")
-    (scratch / "partial").mkdir()
-    settings = (f"Dir::State::Lists={scratch}", f"Dir::Cache={scratch}", "APT::Sandbox::User=root")
-    apt = ["apt-get", "-qq", *(f"-o{setting}" for setting in settings)]
-    try:
-        run([*apt, "update"], cwd=scratch)
-        run([*apt, "download", "python3-pip-whl"], cwd=scratch)
-    except (SystemExit, FileNotFoundError) as error:
-        raise SystemExit(
-            f"{error}\nThis Python can't make virtual environments."
-            " Install its venv package (on Debian: python3-venv), and run this command again."
-        ) from None
-    run(["dpkg-deb", "--extract", *scratch.glob("*.deb"), scratch / "package"])
-    (wheel,) = scratch.glob("package/usr/share/python-wheels/pip-*.whl")
-    return wheel
+def _works(python: Path, base: Path = BASE_PYTHON) -> bool:
+    return python.exists() and _version_of(python, having="pip") == _version_of(base)
 
 
-def _works(python: Path) -> bool:
-    if not python.exists():
-        return False
-    command = [str(python), "-c", "import pip, sys; print(sys.version)"]
-    return subprocess.run(command, capture_output=True, text=True).stdout == f"{sys.version}\n"
+def _version_of(python: Path, having: str = "sys") -> str:
+    """The `sys.version` of an interpreter, or "" if it fails to import the module `having`."""
+    command = [str(python), "-c", f"import sys, {having}; print(sys.version)"]
+    return subprocess.run(command, capture_output=True, text=True).stdout.strip()

@@ -131,7 +131,6 @@ REQUIREMENTS: Final = {
         {"apt-ftparchive": "apt-utils", "gpg": "gnupg", "sfdisk": "fdisk"}
         | {"runc": "runc", "umoci": "umoci"}
         | {"docker-registry": "docker-registry", "skopeo": "skopeo"},
-        from_conda=(environment.NEWEST_PYTHON,),
     ),
     "slow": Requirements(
         {
@@ -213,7 +212,7 @@ def _require_standard_modules() -> None:
         raise SystemExit(
             f"The tests need modules that this Python was built without ({', '.join(missing)}):"
             f" install {' '.join(STANDARD_MODULES[name] for name in missing)} and build it again,"
-            " or use Debian's or conda-forge's Python."
+            " or use uv's or conda-forge's Python."
         )
 
 

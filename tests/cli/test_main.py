@@ -43,9 +43,11 @@ def test_the_exit_code_is_that_of_the_command() -> None:
 
 def test_an_old_python_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     with monkeypatch.context() as patch, pytest.raises(SystemExit) as ended:
-        patch.setattr(sys, "version_info", (3, 9, 18, "final", 0))
+        patch.setattr(sys, "version_info", (3, 14, 8, "final", 0))
         entry_point.main()
-    assert ended.value.code.endswith("needs Python 3.11 or newer, but this is Python 3.9.")
+    first, *advice = ended.value.code.splitlines()
+    assert first.endswith("needs Python 3.15 or newer, but this is Python 3.14.")
+    assert "    uv tool install --python 3.15 ." in advice
 
 
 @pytest.mark.parametrize(

@@ -15,9 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from environment import NEWEST_PYTHON
 from tests.cluster.machines import Machine, machines
-from tests.support.requirements import require_programs, unavailable
+from tests.support.requirements import require_programs
 from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -28,7 +27,8 @@ READY_SECONDS_MAX = 60
 LAST_LINE = "Ctrl-C stops the node"
 
 
-def installed_tree(tmp_path: Path, python: Path) -> Path:
+@pytest.fixture
+def tree(tmp_path: Path) -> Path:
     """A checkout in which the command has installed what it needs, without a compiler."""
     tree = tmp_path / "tree"
     tree.mkdir()
@@ -37,25 +37,18 @@ def installed_tree(tmp_path: Path, python: Path) -> Path:
         copy(ROOT / name, tree / name)
     install = "import environment; environment.ensure_venv()"
     settings = os.environ | {"CC": "false", "CXX": "false"}
-    command = [python, "-c", install]
+    command = [PYTHON, "-c", install]
     subprocess.run(command, cwd=tree / "packaging", env=settings, check=True, timeout=500)
     return tree
 
 
-@pytest.fixture
-def tree(tmp_path: Path) -> Path:
-    return installed_tree(tmp_path, PYTHON)
-
-
 @contextlib.contextmanager
-def running(
-    machine: Machine, tree: Path, home: Path, *, terminal: bool, python: Path = PYTHON
-) -> Iterator[str]:
+def running(machine: Machine, tree: Path, home: Path, *, terminal: bool) -> Iterator[str]:
     """What the command prints until its node is ready; then Ctrl-C ends it."""
     ours, theirs = os.openpty() if terminal else os.pipe()
     with (home / "log").open("ab") as log:
         process = subprocess.Popen(
-            [*machine.prefix, python, "packaging/bootstrap.py", "run"],
+            [*machine.prefix, PYTHON, "packaging/bootstrap.py", "run"],
             cwd=tree,
             env={"PATH": os.environ["PATH"], "HOME": str(home)},
             stdin=subprocess.DEVNULL,
@@ -119,13 +112,10 @@ def test_the_first_command(tree: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(700)
-def test_the_first_command_on_the_newest_python(tmp_path: Path) -> None:
+def test_objects_survive_a_restart_and_a_restore(tree: Path, tmp_path: Path) -> None:
     """After a restart, an inline object, a small block and several blocks are each read in their
     own way. The example's commands store and read them, also after a backup and its restore."""
     require_programs("curl")
-    if not NEWEST_PYTHON.exists():
-        unavailable(f"{NEWEST_PYTHON.relative_to(ROOT)} is not installed; that needs micromamba")
-    tree = installed_tree(tmp_path, NEWEST_PYTHON)
     bodies = [random.Random(size).randbytes(size) for size in (100, 20_000, 3_000_000)]
 
     def transfer(command: str, name: int, body: bytes = b"") -> bytes:
@@ -143,20 +133,19 @@ def test_the_first_command_on_the_newest_python(tmp_path: Path) -> None:
         assert done.returncode == 0 and b"Warning:" not in done.stderr, done.stderr
 
     with machines(1) as (machine,):
-        with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON) as said:
+        with running(machine, tree, tmp_path, terminal=False) as said:
             example = said.partition("Store a file and read it back:\n")[2].partition("\n\n")[0]
             load_key, upload, download = example.splitlines()
             for body in bodies:
                 transfer(upload.partition(" | ")[2], len(body), body)
-        with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON):
+        with running(machine, tree, tmp_path, terminal=False):
             for body in bodies:
                 assert transfer(download, len(body)) == body, len(body)
             backup("create", "--encrypt")
             backup("verify")
         shutil.rmtree(tmp_path / ".local/share/garage-lite")
         backup("restore")
-        with running(machine, tree, tmp_path, terminal=False, python=NEWEST_PYTHON):
+        with running(machine, tree, tmp_path, terminal=False):
             for body in bodies:
                 assert transfer(download, len(body)) == body, len(body)
-    assert (tree / ".venv" / "bin" / "python").resolve() == NEWEST_PYTHON.resolve()
     assert not re.search("Traceback|Warning:", (tmp_path / "log").read_text())

@@ -89,15 +89,49 @@ def test_an_environment_of_another_python_is_not_reused(tmp_path, version, expec
     assert environment._works(python) is expected
 
 
-@pytest.mark.parametrize(
-    ("platform", "version", "expected"),
-    [
-        ("darwin", (3, 9), "use its container"),
-        ("win32", (3, 13), "use its container"),
-        ("linux", (3, 10), "needs Python 3.11 or newer"),
-    ],
-)
-def test_an_unsupported_system_gets_one_sentence(platform, version, expected):
-    sentence = bootstrap.unsupported(platform, version)
-    assert expected in sentence and ". " not in sentence
-    assert not bootstrap.unsupported("linux", (3, 11))
+def test_a_python_without_ensurepip_is_told_the_remedy_and_deletes_nothing(tmp_path):
+    python = tmp_path / "python"
+    python.write_text('#!/bin/sh\ncase "$*" in *ensurepip*) exit 1; esac\necho 3.15.0\n')
+    python.chmod(0o755)
+    (kept := tmp_path / "venv" / "kept").mkdir(parents=True)
+    with pytest.raises(SystemExit, match="Install its venv package"):
+        environment._ensure_pip(kept.parent, python)
+    assert kept.exists()
+
+
+def test_listed_packages_are_installed_again_for_another_python(tmp_path, monkeypatch):
+    made = []
+    monkeypatch.setattr(environment, "_ensure_pip", lambda _, base: made.append(base.name))
+    monkeypatch.setattr(environment, "_pip_install", lambda *_: None)
+    monkeypatch.setattr(environment, "_version_of", lambda python: python.name)
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin" / "python").touch()
+    for version in ("3.14", "3.14", "3.15"):
+        environment.ensure_listed(tmp_path, environment.LOCK / "run.txt", tmp_path / version)
+    assert made == ["3.14", "3.15"]
+
+
+@pytest.mark.parametrize(("script", "is_found"), [("echo 3.14.1", True), ("exit 127", False)])
+def test_another_python_is_taken_from_path_only_if_it_runs(tmp_path, monkeypatch, script, is_found):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(environment, "ROOT", tmp_path)
+    python = tmp_path / "python3.14"
+    python.write_text(f"#!/bin/sh\n{script}\n")
+    python.chmod(0o755)
+    assert environment.find_python("3.14") == (python if is_found else None)
+
+
+@pytest.mark.parametrize(("platform", "version"), [("darwin", (3, 9)), ("win32", (3, 15))])
+def test_an_unsupported_system_gets_one_sentence(platform, version):
+    sentence = bootstrap.unsupported(platform, version, ["bootstrap.py", "run"])
+    assert "use its container" in sentence and ". " not in sentence
+
+
+def test_an_old_python_gets_the_same_command_with_uv():
+    command = ["packaging/bootstrap.py", "test", "-k", "a or b"]
+    first, _, with_uv, last = bootstrap.unsupported("linux", (3, 14), command).splitlines()
+    assert "needs Python 3.15 or newer" in first and "single file" in last
+    assert (
+        with_uv == "    uv run --no-project --python 3.15 packaging/bootstrap.py test -k 'a or b'"
+    )
+    assert not bootstrap.unsupported("linux", (3, 15), command)

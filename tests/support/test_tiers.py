@@ -281,24 +281,13 @@ def test_the_standard_tier_fails_if_any_check_does(failing, tmp_path, monkeypatc
 
 
 @pytest.mark.parametrize(
-    ("default", "status", "runs"),
-    [
-        ("3.15", 0, ["3.15 test", "3.11 test", "3.11 test --long --selection"]),
-        ("3.11", 0, ["3.11 test", "3.11 test --long --selection"]),
-        ("3.15", 1, ["3.15 test"]),
-    ],
+    ("status", "runs"), [(0, ["test", "test --long --selection"]), (1, ["test"])]
 )
-def test_ci_runs_the_standard_tier_with_each_python_and_then_the_selection(default, status, runs):
-    fake_python = f"""python3() {{
-        case $PATH in /usr/bin:*) version=3.11;; *) version={default};; esac
-        if [ "$1" = --version ]; then echo $version; return; fi
-        echo "CI=$CI $1 $version ${{*:2}}"
-        return {status}
-    }}; . "$0"
-    """
+def test_ci_runs_the_standard_tier_and_then_the_selection(status, runs):
+    fake_python = f'python3() {{ echo "CI=$CI $*"; return {status}; }}; . "$0"'
     done = subprocess.run(
         ["bash", "-c", fake_python, ROOT / ".ci" / "run"],
-        env={"PATH": f"/opt/python/bin:{os.environ['PATH']}"},
+        env={"PATH": os.environ["PATH"]},
         capture_output=True,
         text=True,
     )
