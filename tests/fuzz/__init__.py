@@ -6,5 +6,6 @@ policies    bucket policies and their wildcards
 wire        RPC frames and chunks, DNS and invitations
 storage     WAL and pack records
 backup      the root, packs and tables of a backup
-run         the command that fuzzes them
+search      all targets, and the search with atheris
+run         the command, which starts the search in its own environment
 """

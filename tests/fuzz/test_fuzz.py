@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import platform
 import re
 import subprocess
 import sys
@@ -11,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.fuzz.run import TARGETS
+import environment
+from tests.fuzz import run
+from tests.fuzz.search import TARGETS
 from tests.support.seeds import SEED_OFFSET
 
 RUNS = 5000
-HAS_WHEEL = platform.machine() == "x86_64" and sys.version_info < (3, 14)
-"""The condition under which pyproject.toml installs atheris."""
 
 
 @pytest.mark.parametrize("name", TARGETS)
@@ -27,8 +26,15 @@ def test_seeds_are_accepted_and_earlier_findings_are_fixed(name):
         target.check(data)
 
 
+def test_the_command_fails_with_the_reason_if_atheris_has_no_python(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(environment, "ROOT", tmp_path)
+    monkeypatch.setattr(sys, "argv", ["run.py", "--runs=1", f"--directory={tmp_path}"])
+    with pytest.raises(SystemExit, match="PATH has neither python3.14 nor micromamba"):
+        run.main()
+
+
 @pytest.mark.tier("slow")
-@pytest.mark.skipif(not HAS_WHEEL, reason="atheris has no wheel for this platform")
 def test_a_seeded_search_finds_nothing(tmp_path):
     command = [sys.executable, "-m", "tests.fuzz.run", f"--runs={RUNS}"]
     command.append(f"--seed={SEED_OFFSET + 1}")

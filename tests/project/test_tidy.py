@@ -575,7 +575,6 @@ MAY_SKIP_IN_CI = {
     "tests/support/requirements.py",
     "tests/core/net/mesh/test_mesh_failures.py",  # without IPv6
     "tests/core/test_paxos_model.py",  # by BALLOT_SEED
-    "tests/fuzz/test_fuzz.py",  # where atheris has no wheel
     "tests/server/test_system.py",  # without glibc
 }
 
