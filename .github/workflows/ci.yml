@@ -32,9 +32,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/in-debian python3 packaging/github.py build
         env:
           UPDATE_PUBLIC_KEY: ${{ vars.UPDATE_PUBLIC_KEY }}
@@ -42,7 +43,7 @@ jobs:
           GPG_PUBLIC_KEY: ${{ vars.GPG_PUBLIC_KEY }}
           RELEASE_URL: ${{ vars.RELEASE_URL }}
           MAINTAINER: ${{ vars.MAINTAINER }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: unsigned
           path: dist/unsigned
@@ -61,13 +62,16 @@ jobs:
       contents: write
       packages: write # for the container image
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v7
+      - uses: actions/download-artifact@v8
         with:
           name: unsigned
           path: dist/unsigned
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - name: Install the locked Python packages
         run: python3 -c 'import environment; environment.ensure_venv()'
         working-directory: packaging
@@ -78,7 +82,7 @@ jobs:
           GPG_KEY: ${{ secrets.GPG_KEY }}
           RELEASE_URL: ${{ vars.RELEASE_URL }}
           FIRST_RELEASE: ${{ vars.FIRST_RELEASE }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         with:
           name: release
           path: dist/release

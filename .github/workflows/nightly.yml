@@ -26,9 +26,12 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - name: Install the locked Python packages
         run: python3 -c 'import environment; environment.ensure_venv()'
         working-directory: packaging
@@ -45,9 +48,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
       - run: >-
           .ci/in-debian python3 packaging/release.py watch
           "${RELEASE_URL:-$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/latest/download/}"

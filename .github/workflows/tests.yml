@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 50
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests run earlier releases
           persist-credentials: false
@@ -47,7 +47,7 @@ jobs:
           - applications
           - medium
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests run earlier releases
           persist-credentials: false
@@ -68,7 +68,7 @@ jobs:
       matrix:
         arguments: [small-board, cluster --delay-peers=100]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false

@@ -133,6 +133,19 @@ def test_the_workflows_run_every_part_and_keep_secrets_from_the_build():
 
 
 @pytest.mark.tier("standard")
+@pytest.mark.parametrize("name", ["ci", "nightly", "tests"])
+def test_every_step_has_the_python_of_the_project(name):
+    for job in workflow(name)["jobs"].values():
+        actions = {}
+        for step in job.get("steps", ()):
+            actions[step.get("uses", "").partition("@")[0]] = step.get("with")
+            if "in-debian" in step.get("run", ""):
+                assert "mamba-org/setup-micromamba" in actions, step
+            elif "python3" in step.get("run", ""):
+                assert actions["actions/setup-python"] == {"python-version-file": ".python-version"}
+
+
+@pytest.mark.tier("standard")
 def test_the_owner_can_publish_a_tag_with_only_the_standard_tests():
     (name,) = re.findall(r"--field (\w+)=true", (tiers.ROOT / "docs/releasing.md").read_text())
     ci, tests = workflow("ci"), workflow("tests")["jobs"]
