@@ -79,7 +79,7 @@ from garage_lite.node import Node
 from garage_lite.outgoing.settings import use_settings
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import SOCKET, Refused
-from garage_lite.server.auto_update import restarting_for_system_updates, taking_updates
+from garage_lite.server.auto_update import Updaters, restarting_for_system_updates, taking_updates
 from garage_lite.server.main import (
     ShutdownEvent,
     install_signal_handlers,
@@ -96,7 +96,6 @@ from garage_lite.systemd import SystemdNotifier
 from garage_lite.updates.package import StagedPackage
 from garage_lite.updates.program import notify_launcher
 from garage_lite.web.admin.api import NodeCall
-from garage_lite.web.admin.handlers.old_data import OLD_DATA_DATES
 from garage_lite.web.console.auth.origin_check import OriginCheck
 from garage_lite.web.console.listener import ConsoleListeners
 from garage_lite.web.console.state.context import Console
@@ -202,12 +201,14 @@ async def _serve(
         *([f"{options.card}/{CARD_CODE}"] if options.card else []),
     ]
     async with contextlib.AsyncExitStack() as stop:
-        await stop.enter_async_context(taking_updates(console, stopping.is_set))
+        updaters = await stop.enter_async_context(taking_updates(console, stopping.is_set))
         console_listeners = ConsoleListeners(console)
         opened = await stop.enter_async_context(open_console(console_listeners, options.console))
         options = replace(options, console=opened)  # The wizard writes these into garage.toml.
         await stop.enter_async_context(console_listeners.listen_all(notifier.inherited_sockets))
-        appliance = Appliance(options, console_listeners, notifier, stopping.restart, alerts)
+        appliance = Appliance(
+            options, console_listeners, updaters, notifier, stopping.restart, alerts
+        )
         await appliance.load_old_data()
         alerts.status = appliance.status
         console.machine = appliance
@@ -221,7 +222,9 @@ async def _serve(
             publishing_setup_notice(console, code_files, list(console_listeners.ports.values()))
         )
         await stop.enter_async_context(notifier.watchdog(appliance.is_alive))
-        await stop.enter_async_context(restarting_for_system_updates(console, appliance.has_job))
+        await stop.enter_async_context(
+            restarting_for_system_updates(console, updaters, appliance.has_job)
+        )
         notifier.ready("Starting the node")
         await appliance.disk_jobs.load()
         await appliance.remounts.start_requested()
@@ -249,6 +252,7 @@ class Appliance:
         self,
         options: ApplianceOptions,
         console_listeners: ConsoleListeners,
+        updaters: Updaters,
         notifier: SystemdNotifier,
         restart: Callable[[], None],
         alerts: ApplianceAlerts,
@@ -269,7 +273,7 @@ class Appliance:
         self._lock = asyncio.Lock()
         self._is_joining = asyncio.Event()
         self.disk_watch = DiskWatch(self._files, self.resume, may_exit=notifier.is_supervised)
-        self._restart = restart
+        self._restart, self._updaters = restart, updaters
         self.settings = SettingsFile(self._files, self._config_path, self._restart_soon)
         self.restorer = BackupRestore(console_listeners.console, _addresses(options), self.resume)
         self.disk_jobs = DiskJobRunner(Host(), self.settings, self)
@@ -281,7 +285,7 @@ class Appliance:
         self.old_data = OldDataKeeper(
             self._files, SystemClock(), options.directory, self._directories_in_use
         )
-        console_listeners.console.services.add(OLD_DATA_DATES, self.old_data.dates)
+        console_listeners.console.old_data_dates = self.old_data.dates
 
     @property
     def node(self) -> Node | None:
@@ -602,6 +606,7 @@ class Appliance:
                     serving(
                         config,
                         self._console_listeners,
+                        self._updaters,
                         self._notifier,
                         alerts=self.alerts.dispatcher,
                         card_dir=self._options.directory,
@@ -645,7 +650,7 @@ class Appliance:
         await stop.enter_async_context(copier.running())
 
         def paths() -> list[str]:
-            backups = console.node and console.node.admin.backups
+            backups = console.node and console.node.admin.services.backups
             destinations = backups.record.destinations if backups else ()
             folders = [each.address for each in destinations if each.is_folder]
             return [*(each.path for each in config.data_dir), *folders]

@@ -89,7 +89,7 @@ class OldDataKeeper:
         return self._deletion is not None
 
     def dates(self) -> list[int] | None:
-        """See OLD_DATA_DATES."""
+        """See `NodeServices.old_data_dates`."""
         return None if self.nodes is None else [each.at_ms for each in self.nodes]
 
     async def with_old_bytes(self, place: DataLocation) -> DataLocation:

@@ -10,14 +10,7 @@ from typing import Any, NamedTuple
 
 from garage_lite.context.facts import NodeFacts
 from garage_lite.context.last_results import LastResults
-from garage_lite.context.services import (
-    BACKUP_SCHEDULES,
-    DOMAIN,
-    HAS_NODE_ADMIN,
-    Backups,
-    Domain,
-    Services,
-)
+from garage_lite.context.services import Domain, NodeServices
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
 from garage_lite.core.disk.lsm.store import MetadataStore
@@ -51,8 +44,8 @@ class DiskSpace(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class NodeContext:
-    """The store's services, the node and its cluster."""
+class NodeContext[S: NodeServices = NodeServices]:
+    """The store's services, the node and its cluster. `S` says which services its user needs."""
 
     clock: Clock
     catalog: CatalogCache
@@ -72,7 +65,7 @@ class NodeContext:
     membership: NodeMembership
     bucket_jobs: Lazy[BucketJobs]
     cluster: Cluster
-    services: Services = field(default_factory=Services)
+    services: S
     mesh: Mesh | None = None
     """The peers and their state, or None if the node does not listen for peers."""
     router_port: RouterPort | None = None
@@ -92,18 +85,13 @@ class NodeContext:
 
     @property
     def accounts(self) -> Accounts:
-        has_node_admin = self.services.find(HAS_NODE_ADMIN)
-        return Accounts(self.storage, self.catalog, self.keys, has_node_admin)
+        return Accounts(self.storage, self.catalog, self.keys, self.services.has_node_admin)
 
     @property
     def domain(self) -> Domain | None:
         """None unless a domain was ever set, or the owner has begun to set one."""
-        service = self.services.find(DOMAIN)
+        service = self.services.https
         return None if service is None else service.loaded
-
-    @property
-    def backups(self) -> Backups | None:
-        return self.services.find(BACKUP_SCHEDULES)
 
     @property
     def up(self) -> frozenset[NodeId]:

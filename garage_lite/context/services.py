@@ -1,30 +1,31 @@
-"""The parts of a node that start after its context was built."""
+"""The parts of a node that are connected after its context was built.
+
+The services lie above this package, so a protocol describes what the lower layers use of each. A
+service's operations declare a subclass of `NodeServices` with the service's own type, and take a
+`NodeContext` of that subclass. `AllServices` in services/operations.py combines the subclasses.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Protocol
+from dataclasses import dataclass
+from typing import Protocol
 
 from garage_lite.core.health.backups import BackupRecord, ScheduleOptions
+from garage_lite.core.health.kinds import ConditionKind, Detail
+from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.runtime.lazy import Lazy
 lazy from garage_lite.core.workers.folders.service import FolderJobs
 
 
-class ServiceKey[T]:
-    """Identifies a service and its type. The service's operations declare it."""
+class Loadable[T](Protocol):
+    """A `Lazy`, for code that must not load its service."""
 
+    @property
+    def loaded(self) -> T | None: ...
 
-class Services:
-    """The services of a node. They lie above `web`, so the context cannot name their types."""
-
-    def __init__(self) -> None:
-        self._by_key: dict[ServiceKey[Any], Any] = {}
-
-    def add[T](self, key: ServiceKey[T], service: T) -> None:
-        self._by_key[key] = service
-
-    def find[T](self, key: ServiceKey[T]) -> T | None:
-        return self._by_key.get(key)
+    @property
+    def error(self) -> str | None: ...
 
 
 class Backups(Protocol):
@@ -57,10 +58,6 @@ class Backups(Protocol):
 
     async def cluster_keys(self, wanted: frozenset[str]) -> list[bytes]: ...
 
-    async def location(self, address: str) -> Any:
-        """Return the `Location` of a scheduled destination."""
-        ...
-
 
 class Domain(Protocol):
     """What the console uses of `services/certificates/service.py`. It returns an address only while
@@ -83,6 +80,12 @@ class MirrorStates(Protocol):
     def figures(self, now_ms: int) -> dict[str, tuple[int, int, int]]: ...
 
 
+class SystemUpdateHealth(Protocol):
+    """What the metrics and the health checks use of `services/system_update/service.py`."""
+
+    def problems(self) -> dict[ConditionKind, Detail | None]: ...
+
+
 class Voltage(Protocol):
     """What the health checks and the Admin API use of `server/undervoltage.py`."""
 
@@ -91,11 +94,23 @@ class Voltage(Protocol):
     async def acknowledge(self) -> None: ...
 
 
-BACKUP_SCHEDULES: Final[ServiceKey[Backups]] = ServiceKey()
-DOMAIN: Final[ServiceKey[Lazy[Domain]]] = ServiceKey()
-MIRROR_STATES: Final[ServiceKey[Lazy[MirrorStates]]] = ServiceKey()
-FOLDER_JOBS: Final[ServiceKey[Lazy[FolderJobs]]] = ServiceKey()
-VOLTAGE: Final[ServiceKey[Voltage]] = ServiceKey()
-"""Only a Raspberry Pi has it."""
-HAS_NODE_ADMIN: Final[ServiceKey[Callable[[], Awaitable[bool]]]] = ServiceKey()
-"""Returns whether `admin` can log in on this node or on a connected one."""
+@dataclass
+class NodeServices:
+    """Only `lifecycle` is set if the node does not run as a process, as in the simulator."""
+
+    lifecycle: LifecycleWorker | None = None
+    folder_jobs: Lazy[FolderJobs] | None = None
+    backups: Backups | None = None
+    https: Loadable[Domain] | None = None
+    mirrors: Loadable[MirrorStates] | None = None
+    system_updates: SystemUpdateHealth | None = None
+    """Only a flashed box has it."""
+    voltage: Voltage | None = None
+    """Only a Raspberry Pi has it."""
+    has_node_admin: Callable[[], Awaitable[bool]] | None = None
+    """Returns whether `admin` can log in on this node or on a connected one."""
+    console_url: Callable[[], str | None] | None = None
+    """Returns the console's address on the local network, if it has a TCP port. It blocks."""
+    old_data_dates: Callable[[], list[int] | None] | None = None
+    """Returns when each earlier node's data was set aside (ms), or None before the disks have been
+    examined. Only an appliance has it."""

@@ -4,7 +4,7 @@ main              startup, signal handling and graceful shutdown
 listeners         opens and drains the admin, console, S3, website and K2V listeners
 https             opens ports 443 and 80 for a node that has a domain
 host_names        gives the store and the other nodes this node's host names
-admin_context     builds the context of the admin operations
+admin_context     builds the node's context, with the Admin API's parts
 services          connects alerts, transfers, folder jobs, friends and dynamic DNS to the node
 auto_update       connects the updates to the console and the node
 node_admins       asks the nodes whether their own administrator can log in

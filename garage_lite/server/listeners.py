@@ -18,7 +18,6 @@ from typing import Any, Final
 
 from garage_lite.config import Config
 from garage_lite.config.secret_files import is_own_secret
-from garage_lite.context.services import BACKUP_SCHEDULES, DOMAIN, MIRROR_STATES, VOLTAGE
 from garage_lite.core.metrics import Counter
 from garage_lite.core.net.mesh.dial_back import DIAL_BACK, DialBack
 from garage_lite.core.net.mesh.mesh import Mesh
@@ -31,7 +30,7 @@ from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.node import Node
 from garage_lite.server.admin_context import admin_context
-from garage_lite.server.auto_update import add_auto_update
+from garage_lite.server.auto_update import Updaters, add_auto_update
 from garage_lite.server.node_admins import add_node_admins
 from garage_lite.server.otlp import SpanExporter, tracing
 from garage_lite.server.services import (
@@ -47,25 +46,22 @@ from garage_lite.server.smart import watch_smart
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.monitor import HealthMonitor
 from garage_lite.services.backup.api.file_operations import continue_restores
-from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.service import SOURCE_OPERATION, BackupService
 from garage_lite.services.certificates import HTTPS_PEER
-from garage_lite.services.certificates.operations import HTTPS, answer_peer
+from garage_lite.services.certificates.operations import answer_peer
 from garage_lite.services.export.operations import export_operations
 from garage_lite.services.notifications.sender import deliver_events
-from garage_lite.services.transfer.mirror.operations import MIRRORS
+from garage_lite.services.operations import AllServices
 from garage_lite.system import anonymous_bytes, environment
 from garage_lite.systemd import SystemdNotifier
 from garage_lite.web.admin.handlers import network
-from garage_lite.web.admin.handlers.accounts import CONSOLE_URL
 from garage_lite.web.admin.handlers.bucket_restore import continue_bucket_restores
 from garage_lite.web.admin.handlers.cluster import STATUS_FACT, health, status_for_peers
 from garage_lite.web.admin.handlers.former_nodes import share_settled_nodes
 from garage_lite.web.admin.handlers.health_probes import with_node_names
-from garage_lite.web.admin.handlers.old_data import OLD_DATA_DATES
 from garage_lite.web.admin.metrics import MetricSources, metrics_text
-from garage_lite.web.admin.operations import bound_operations
+from garage_lite.web.admin.operations import bound_operations, call
 from garage_lite.web.admin.protocol.context import AdminContext
 from garage_lite.web.admin.service import AdminEndpoint
 from garage_lite.web.console.listener import ConsoleListeners
@@ -106,6 +102,7 @@ async def open_listeners(
     mesh: Mesh,
     notifier: SystemdNotifier,
     console_listeners: ConsoleListeners,
+    updaters: Updaters,
     dispatcher: Dispatcher | None = None,
 ) -> AsyncIterator[None]:
     """Start serving admin operations over RPC, the Admin API with the console, S3, websites and
@@ -122,12 +119,11 @@ async def open_listeners(
     s3 = _s3_context(node, admin, opened)
     https = Lazy(partial(_start_https, node, s3, console_listeners, opened))
     imports, mirrors = add_imports(node, admin, console.privileged), lazy_mirrors(node, mesh, admin)
-    _add_services(admin, backups, https, mirrors)
-    _add_console_services(admin, console_listeners)
+    _add_services(admin.services, console_listeners, backups, https, mirrors)
     folder_jobs = add_folder_jobs(node, admin, s3, console.audit)
     add_node_admins(admin, console.account)
     alerts = await add_alerts(node, admin, dispatcher)
-    dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, console)
+    dynamic_dns, auto_update = add_dynamic_dns(node, mesh, admin), add_auto_update(admin, updaters)
     async with contextlib.AsyncExitStack() as stop:
         certificates = await stop.enter_async_context(_certificates(config, notifier))
         source = await stop.enter_async_context(_backup_source(backups, node))
@@ -169,31 +165,25 @@ async def open_listeners(
             await stop.enter_async_context(service)
         await _continue_restores(admin)
         _start_port_mapping(stop, admin)
-        await stop.enter_async_context(monitoring(admin, alerts, HealthMonitor(admin)))
+        await stop.enter_async_context(monitoring(alerts, HealthMonitor(admin)))
         yield
 
 
-async def _continue_restores(admin: AdminContext) -> None:
+async def _continue_restores(admin: AdminContext[AllServices]) -> None:
     await continue_restores(admin)
     await continue_bucket_restores(admin)
 
 
-def _add_console_services(admin: AdminContext, console_listeners: ConsoleListeners) -> None:
-    admin.services.add(CONSOLE_URL, console_listeners.url)
-    if old_data_dates := console_listeners.console.services.find(OLD_DATA_DATES):
-        admin.services.add(OLD_DATA_DATES, old_data_dates)
-
-
 def _add_services(
-    admin: AdminContext, backups: BackupService, https: Lazy[HttpsService], mirrors: Lazy[Mirrors]
+    services: AllServices,
+    console_listeners: ConsoleListeners,
+    backups: BackupService,
+    https: Lazy[HttpsService],
+    mirrors: Lazy[Mirrors],
 ) -> None:
-    """Each has one key for its own operations, and one for what `web` may use of it."""
-    admin.services.add(BACKUPS, backups)
-    admin.services.add(BACKUP_SCHEDULES, backups)
-    admin.services.add(HTTPS, https)
-    admin.services.add(DOMAIN, https)
-    admin.services.add(MIRRORS, mirrors)
-    admin.services.add(MIRROR_STATES, mirrors)
+    services.backups, services.https, services.mirrors = backups, https, mirrors
+    services.console_url = console_listeners.url
+    services.old_data_dates = console_listeners.console.old_data_dates
 
 
 def _serve_peers(
@@ -219,7 +209,7 @@ def _watching_voltage(
     top = node.config.metadata_dir
     state = JobFiles(node.monitored_files, f"{top}/undervoltage", marker=f"{top}/metalog")
     watcher = VoltageWatcher(node.platform.files, node.platform.clock, state)
-    admin.services.add(VOLTAGE, watcher)
+    admin.services.voltage = watcher
     return in_background(watcher.run())
 
 
@@ -321,7 +311,7 @@ async def drain_concurrently(
 def _provisioned(admin: AdminContext) -> contextlib.AbstractAsyncContextManager[None]:
     if not (path := environment().get("GARAGE_LITE_PROVISION_FILE")):
         return contextlib.nullcontext()
-    return provisioned(admin, path)
+    return provisioned(admin, partial(call, admin), path)
 
 
 async def _wait_for_quorum(admin: AdminContext, mesh: Mesh) -> None:

@@ -50,7 +50,7 @@ from garage_lite.core.wire.address import parse_tcp_address
 from garage_lite.core.wire.members import AdmissionMode
 from garage_lite.node import Node, Platform, running_node
 from garage_lite.outgoing.settings import use_settings
-from garage_lite.server.auto_update import taking_updates
+from garage_lite.server.auto_update import Updaters, taking_updates
 from garage_lite.server.cached_keys import keys_cached
 from garage_lite.server.default_bucket import SetUp, ensure_defaults
 from garage_lite.server.host_names import host_names
@@ -185,12 +185,14 @@ async def _serve(
         restart = stopping.restart if notifier.is_supervised else None
         is_first_start = True
         async with (
-            taking_updates(console, stopping.is_set),
+            taking_updates(console, stopping.is_set) as updaters,
             console_listeners.listen_all(notifier.inherited_sockets),
         ):
             while not stopping.is_set() or is_first_start:
                 async with (
-                    serving(config, console_listeners, notifier, single_node, defaults) as node,
+                    serving(
+                        config, console_listeners, updaters, notifier, single_node, defaults
+                    ) as node,
                     in_background(restart_when_writable(node, restart)),
                 ):
                     if is_first_start:
@@ -268,6 +270,7 @@ def install_signal_handlers() -> ShutdownEvent:
 async def serving(
     config: Config,
     console_listeners: ConsoleListeners,
+    updaters: Updaters,
     notifier: SystemdNotifier,
     single_node: bool = False,
     prepared: Callable[[Node], AbstractAsyncContextManager[None]] = lambda _: nullcontext(),
@@ -318,7 +321,7 @@ async def serving(
             prepared(node),
             _monitored_clock(node, clocks),
             bounded_heap(),
-            open_listeners(node, mesh, notifier, console_listeners, alerts),
+            open_listeners(node, mesh, notifier, console_listeners, updaters, alerts),
             discovery(mesh),
             notifier.watchdog(node.metadata.is_alive),
         ):

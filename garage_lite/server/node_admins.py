@@ -10,7 +10,6 @@ import logging
 from typing import Final
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import HAS_NODE_ADMIN
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import RpcRequest
@@ -23,7 +22,7 @@ CALL_SECONDS: Final = 3.0
 
 
 def add_node_admins(admin: NodeContext, account: NodeAccount) -> None:
-    """Answer the other nodes, and register HAS_NODE_ADMIN. A node that is down, or runs a release
+    """Answer the other nodes, and set `has_node_admin`. A node that is down, or runs a release
     without this endpoint, does not count."""
     cluster = admin.cluster
 
@@ -43,4 +42,4 @@ def add_node_admins(admin: NodeContext, account: NodeAccount) -> None:
         return any(await asyncio.gather(*map(ask, cluster.peers.connected())))
 
     cluster.endpoints.serve(HAS_ADMIN, answer)
-    admin.services.add(HAS_NODE_ADMIN, anywhere)
+    admin.services.has_node_admin = anywhere

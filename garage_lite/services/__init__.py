@@ -1,6 +1,6 @@
 """The work that a node does for its owner besides answering requests.
 
-operations     the table of all admin operations
+operations     the table of all admin operations, and `AllServices`, the fields that they use
 alerts/        the periodic health check, and alerts by webhook and email
 auto_update/   uploaded updates, the daily check for a release, and its installation at night
 backup/        backups of a node or a cluster, with history

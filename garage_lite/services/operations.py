@@ -1,20 +1,25 @@
-"""The table of all Admin API operations, collected from the modules that declare them.
+"""The table of all Admin API operations, collected from the modules that declare them, and the
+services that they use.
 
 Importing these modules also declares the services' health conditions (core/health/kinds.py).
 """
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from importlib import import_module
-from typing import Any, Final
+from typing import Final
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import FOLDER_JOBS, ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.text.coded import shortened
-from garage_lite.services.auto_update.operations import AUTO_UPDATE
-from garage_lite.services.friends.operations import FRIENDS
-from garage_lite.services.transfer.importing.operations import IMPORTS
+from garage_lite.services.alerts.operations import WithAlerts
+from garage_lite.services.auto_update.operations import WithUpdates
+from garage_lite.services.certificates.operations import WithHttps
+from garage_lite.services.dynamic_dns.operations import WithDynamicDns
+from garage_lite.services.friends.operations import WithFriends
+from garage_lite.services.transfer.importing.operations import WithImports
+from garage_lite.services.transfer.mirror.operations import WithMirrors
 from garage_lite.web.admin.protocol.operation import AdminOperation
 
 _MODULES: Final = (
@@ -75,9 +80,17 @@ OPERATIONS: Final = {
 }
 
 
+@dataclass
+class AllServices(
+    WithAlerts, WithDynamicDns, WithFriends, WithHttps, WithImports, WithMirrors, WithUpdates
+):
+    """The fields that any operation or condition asks for. server/listeners.py fills them."""
+
+
 @finds(ConditionKind("service_not_started", "restart_service"))
-def _not_started(context: NodeContext, is_reported: bool) -> Details:
+def _not_started(context: NodeContext[AllServices], is_reported: bool) -> Details:
     """Such a service finds none of its own conditions. Mirrors and dynamic DNS report this too."""
-    keys: list[ServiceKey[Any]] = [AUTO_UPDATE, FOLDER_JOBS, FRIENDS, IMPORTS]
-    if errors := [each.error for each in map(context.services.find, keys) if each and each.error]:
+    services = context.services
+    lazy = services.auto_update, services.folder_jobs, services.friends, services.imports
+    if errors := [each.error for each in lazy if each and each.error]:
         yield {"reason": shortened(errors[0], 300)}

@@ -86,7 +86,7 @@ def warned(files, good, *, new=(), copies=1, change=bool, left_out=None):
     layout = SimpleNamespace(copies=copies, data_copies=copies, roles=range(3))
     context = SimpleNamespace(
         layout=SimpleNamespace(history=SimpleNamespace(current=layout)),
-        services=SimpleNamespace(find=lambda _: SimpleNamespace(record=BackupRecord(scheduled))),
+        services=SimpleNamespace(backups=SimpleNamespace(record=BackupRecord(scheduled))),
         disks=disks,
     )
     return [path for warning in _backups_beside_files(context) for path in warning.paths]
@@ -161,5 +161,5 @@ def test_files_on_the_card_beside_an_unused_disk(tmp_path, sectors, is_mounted, 
     space = SimpleNamespace(device=files.device("/data"))
     disk = SimpleNamespace(role=DiskRole.DATA, state=DiskState.FULL, path="/data", space=space)
     disks = type("Disks", (list,), {"files": files})([disk])
-    flashed_box = SimpleNamespace(disks=disks, services=SimpleNamespace(find=bool))
+    flashed_box = SimpleNamespace(disks=disks, services=SimpleNamespace(system_updates=object()))
     assert len(list(_files_on_card(flashed_box, False))) == is_reported

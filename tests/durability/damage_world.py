@@ -17,7 +17,6 @@ from types import SimpleNamespace
 from typing import Any, NamedTuple
 from unittest import mock
 
-from garage_lite.context.services import BACKUP_SCHEDULES
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.lsm.options import MetadataOptions
 from garage_lite.core.errors import GarageLiteError
@@ -38,7 +37,6 @@ from garage_lite.server.admin_context import admin_context
 from garage_lite.server.doctor import DoctorResult, OfflineNode, examine_node
 from garage_lite.server.main import startup_error_message
 from garage_lite.services.alerts.monitor import HealthMonitor
-from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.service import BackupService
 from garage_lite.web.admin.handlers.health import list_problems
 from garage_lite.web.admin.handlers.losses import accept_losses
@@ -117,8 +115,7 @@ class Machine(SimNode):
         async with running_node(config, self.key, platform, LOG_FILE_BYTES, PACK_BYTES) as node:
             self.backups = BackupService(host, node, "attic", META)
             self.admin = replace(admin_context(node, _NO_MESH), mesh=None)
-            self.admin.services.add(BACKUPS, self.backups)
-            self.admin.services.add(BACKUP_SCHEDULES, self.backups)
+            self.admin.services.backups = self.backups
             endpoints.serve(JSON_API, operations_handler(bound_operations(self.admin)))
             node.workers.check_after_start()
             monitor = HealthMonitor(self.admin)

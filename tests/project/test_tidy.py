@@ -295,14 +295,15 @@ def test_imports_point_down() -> None:
     assert not bad
 
 
-def test_no_service_imports_from_the_console() -> None:
-    """The console reaches a service through a `ServiceKey`."""
+def test_no_service_imports_the_console_or_the_context_of_the_admin_api() -> None:
+    """A service takes a `NodeContext`, through which the console also reaches it."""
+    forbidden = ("web.console", "web.admin.protocol.context", "web.admin.operations")
     bad = [
         f"{module.name} imports {target}"
         for module in modules()
         if within(module.name, ("services",))
         for target in own_imports(module)
-        if within(target, ("web.console",))
+        if within(target, forbidden)
     ]
     assert not bad
 

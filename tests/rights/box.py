@@ -198,10 +198,10 @@ async def running_box(
         console = Console(files, config.metadata_dir, clock, entropy, OriginCheck([]))
         stack.push_async_callback(console.flush)
         enter, notifier = stack.enter_async_context, SystemdNotifier({}, 0, clock.monotonic_us)
-        await enter(taking_updates(console, lambda: False))
+        updaters = await enter(taking_updates(console, lambda: False))
         node = await enter(running_node(config, key, platform))
         await node.layout.use_single_node(10**9)
-        await enter(open_listeners(node, mesh, notifier, ConsoleListeners(console)))
+        await enter(open_listeners(node, mesh, notifier, ConsoleListeners(console), updaters))
         box = Box(console, ports)
         stack.callback(box.close)
         if is_claimed:

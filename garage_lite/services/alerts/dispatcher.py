@@ -16,7 +16,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.events import HealthEvent, read_events, still_open, trim_log
 from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.core.ports import Clock, Files
@@ -236,9 +235,6 @@ class Dispatcher:
 
     def _now_s(self) -> float:
         return self._clock.monotonic_us() / 1e6
-
-
-DISPATCHER: Final[ServiceKey[Dispatcher]] = ServiceKey()
 
 
 def _note_outcome(outbox: Outbox, event: HealthEvent, error: NotSent | None, now_s: float) -> None:

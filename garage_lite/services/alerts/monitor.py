@@ -24,13 +24,12 @@ from garage_lite.core.health.events import (
 )
 from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
-from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
-from garage_lite.services.alerts.operations import destinations
+from garage_lite.services.alerts.dispatcher import Dispatcher
+from garage_lite.services.alerts.operations import WithAlerts, destinations
 from garage_lite.services.alerts.service import AlertService
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.full_quotas import recall_refusals
 from garage_lite.web.admin.handlers.health_probes import observe
-from garage_lite.web.admin.protocol.errors import available
 
 log = logging.getLogger(__name__)
 
@@ -73,14 +72,14 @@ class HealthMonitor:
     """The periodic health check. Each node runs one."""
 
     def __init__(
-        self, context: NodeContext, interval_seconds: float = CHECK_INTERVAL_SECONDS
+        self, context: NodeContext[WithAlerts], interval_seconds: float = CHECK_INTERVAL_SECONDS
     ) -> None:
         self._context = context
         self._interval_seconds = interval_seconds
         self._log = EventLog(context.settings, context.facts.node.hex())
-        if context.services.find(DISPATCHER) is None:  # the node does not run as a process
-            AlertService(context, Dispatcher(context.clock))
-        self._dispatcher = available(context.services.find(DISPATCHER))
+        # A node that does not run as a process has no such service yet.
+        alerts = context.services.alerts or AlertService(context, Dispatcher(context.clock))
+        self._dispatcher = alerts.dispatcher
         self._disk_wake: asyncio.TimerHandle | None = None
         self._observing: _SingleTask[Observations] = _SingleTask(lambda: observe(context))
         self._observe_seconds = OBSERVE_SECONDS

@@ -11,13 +11,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
+from garage_lite.context.services import NodeServices
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import AWAY_SECONDS
 from garage_lite.core.health.events import still_open
@@ -26,7 +27,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.coded import coded, shortened
 from garage_lite.services.alerts.destinations import CHANNELS, LANGUAGES, Destinations
-from garage_lite.services.alerts.dispatcher import DISPATCHER, FAILURE_KINDS
+from garage_lite.services.alerts.dispatcher import FAILURE_KINDS, Dispatcher
 from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent, ping
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.event_log import EventLog
@@ -51,10 +52,7 @@ log = logging.getLogger(__name__)
 
 HEARTBEAT_SECONDS: Final = 60
 HEARTBEAT_FAILED: Final = ConditionKind("heartbeat_failed", "check_heartbeat", "settings/alerts")
-ALERT_FAILURES: Final[ServiceKey[Callable[[], list[tuple[ConditionKind, str]]]]] = ServiceKey()
-"""Returns the condition and the reason of each failing way to reach the owner."""
-HEARTBEAT_OUTCOME: Final[ServiceKey[Callable[[str, NotSent | None], None]]] = ServiceKey()
-"""Tells the running heartbeat the outcome of a test of this URL."""
+
 RECEIVERS_MAX: Final = 10
 AWAY_SECONDS_MAX: Final = 30 * 24 * 3600
 _SECURITY: Final = {"tls": 465, "starttls": 587, "none": 25}
@@ -63,14 +61,33 @@ _ADDRESS: Final = re.compile(r"[^\s@,;<>\"]{1,64}@[^\s@,;<>\"]{1,190}")
 _HOST: Final = re.compile(r"[A-Za-z0-9.:_-]{1,253}")
 
 
+class RunningAlerts(Protocol):
+    """What the operations use of service.py."""
+
+    dispatcher: Dispatcher
+
+    def failures(self) -> list[tuple[ConditionKind, str]]:
+        """Return the condition and the reason of each failing way to reach the owner."""
+
+    def note_heartbeat(self, url: str, error: NotSent | None) -> None:
+        """Tell the running heartbeat the outcome of a test of this URL."""
+
+
+@dataclass
+class WithAlerts(NodeServices):
+    """The services of a node that sends alerts."""
+
+    alerts: RunningAlerts | None = None
+
+
 @reads(ops.GetAlertSettings, refresh=False)
-async def get_alert_settings(context: NodeContext, request: None) -> AlertSettings:
+async def get_alert_settings(context: NodeContext[WithAlerts], request: None) -> AlertSettings:
     return _settings_json(context)
 
 
 @changes(ops.UpdateAlertSettings, password=False, refresh=False)
 async def update_alert_settings(
-    context: NodeContext, request: UpdateAlertSettingsRequest
+    context: NodeContext[WithAlerts], request: UpdateAlertSettingsRequest
 ) -> AlertSettings:
     """Update the alert settings. Omitted fields are unchanged; {"remove": true} in place of a
     channel or the heartbeat removes it."""
@@ -94,16 +111,16 @@ async def update_alert_settings(
         return {key: value for key, value in after.items() if value}
 
     await context.settings.change(ALERTS, changed)
-    if (dispatcher := context.services.find(DISPATCHER)) is not None:
-        dispatcher.configure(destinations(context))
-        await dispatcher.save()
+    if (alerts := context.services.alerts) is not None:
+        alerts.dispatcher.configure(destinations(context))
+        await alerts.dispatcher.save()
     return _settings_json(context)
 
 
 @changes(ops.SendTestAlert, body=Body.NONE, password=False, refresh=False)
-async def send_test_alert(context: NodeContext, request: None) -> list[SentAlert]:
+async def send_test_alert(context: NodeContext[WithAlerts], request: None) -> list[SentAlert]:
     """Send a test alert on every configured channel, and return the result of each."""
-    current, dispatcher = destinations(context), context.services.find(DISPATCHER)
+    current, alerts = destinations(context), context.services.alerts
     name = display_name(context, context.facts.node)
     message = sample_message(current.language, current.cluster, context.facts.hostname, name)
 
@@ -113,9 +130,9 @@ async def send_test_alert(context: NodeContext, request: None) -> list[SentAlert
             await current.send(channel, message)
         except NotSent as error:
             failure = error
-        if dispatcher is not None:
-            dispatcher.configure(destinations(context))
-            dispatcher.note_test(channel, failure)
+        if alerts is not None:
+            alerts.dispatcher.configure(destinations(context))
+            alerts.dispatcher.note_test(channel, failure)
         if failure is None:
             await _end_failures_of_peers(context, channel)
         return {"by": channel, "error": None if failure is None else failure.message}
@@ -141,7 +158,9 @@ async def _end_failures_of_peers(context: NodeContext, channel: str) -> None:
 
 
 @changes(ops.SendTestHeartbeat, body=Body.NONE, password=False, refresh=False)
-async def send_test_heartbeat(context: NodeContext, request: None) -> SendTestHeartbeatResponse:
+async def send_test_heartbeat(
+    context: NodeContext[WithAlerts], request: None
+) -> SendTestHeartbeatResponse:
     """Send one heartbeat from this node, and return the result."""
     if (url := heartbeat_url(context)) is None:
         raise bad_request(coded("heartbeat.not_set", "No heartbeat is set up."))
@@ -150,9 +169,9 @@ async def send_test_heartbeat(context: NodeContext, request: None) -> SendTestHe
         await ping(url)
     except NotSent as error:
         failure = error
-    note = context.services.find(HEARTBEAT_OUTCOME)
-    if note is not None and heartbeat_sender(context) == context.facts.node:
-        note(url, failure)
+    alerts = context.services.alerts
+    if alerts is not None and heartbeat_sender(context) == context.facts.node:
+        alerts.note_heartbeat(url, failure)
     return {"error": None if failure is None else failure.message}
 
 
@@ -189,7 +208,7 @@ def destinations(context: NodeContext) -> Destinations:
     )
 
 
-def _settings_json(context: NodeContext) -> AlertSettings:
+def _settings_json(context: NodeContext[WithAlerts]) -> AlertSettings:
     stored = context.catalog.setting(ALERTS) or {}
     webhook, mail = stored.get("webhook"), stored.get("mail")
     return {
@@ -217,7 +236,7 @@ def _mail_json(stored: Mapping[str, Any]) -> AlertMail:
     }
 
 
-def _heartbeat_json(context: NodeContext) -> AlertHeartbeat | None:
+def _heartbeat_json(context: NodeContext[WithAlerts]) -> AlertHeartbeat | None:
     if (url := heartbeat_url(context)) is None:
         return None
     sender = heartbeat_sender(context)
@@ -310,12 +329,12 @@ def _mail(request: AlertMailRequest, before: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _failure(context: NodeContext, kind: ConditionKind) -> str | None:
-    failures = context.services.find(ALERT_FAILURES)
-    return None if failures is None else dict(failures()).get(kind)
+def _failure(context: NodeContext[WithAlerts], kind: ConditionKind) -> str | None:
+    alerts = context.services.alerts
+    return None if alerts is None else dict(alerts.failures()).get(kind)
 
 
-def _failing(kind: ConditionKind, context: NodeContext, is_reported: bool) -> Details:
+def _failing(kind: ConditionKind, context: NodeContext[WithAlerts], is_reported: bool) -> Details:
     if reason := _failure(context, kind):
         yield {"reason": shortened(reason, 400)}
 

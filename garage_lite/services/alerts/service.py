@@ -10,11 +10,10 @@ from typing import Final
 
 from garage_lite.context.node import NodeContext
 from garage_lite.core.health.kinds import ConditionKind
-from garage_lite.services.alerts.dispatcher import DISPATCHER, Dispatcher
+from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.operations import (
-    ALERT_FAILURES,
     HEARTBEAT_FAILED,
-    HEARTBEAT_OUTCOME,
+    WithAlerts,
     destinations,
     heartbeat_url,
 )
@@ -30,16 +29,14 @@ AFTER_ERROR_SECONDS: Final = 30.0
 class AlertService:
     """Registers itself in the context. It reads only what the node has in memory."""
 
-    def __init__(self, context: NodeContext, dispatcher: Dispatcher) -> None:
-        self._context, self._dispatcher = context, dispatcher
+    def __init__(self, context: NodeContext[WithAlerts], dispatcher: Dispatcher) -> None:
+        self._context, self.dispatcher = context, dispatcher
         self.heartbeat: Heartbeat | None = None
-        context.services.add(DISPATCHER, dispatcher)
-        context.services.add(ALERT_FAILURES, self.failures)
-        context.services.add(HEARTBEAT_OUTCOME, self._note_heartbeat)
+        context.services.alerts = self
         self._configure(is_starting=True)
 
     def failures(self) -> list[tuple[ConditionKind, str]]:
-        found, heartbeat = self._dispatcher.failures(), self.heartbeat
+        found, heartbeat = self.dispatcher.failures(), self.heartbeat
         if heartbeat and heartbeat.url == heartbeat_url(self._context) and heartbeat.problem:
             found.append((HEARTBEAT_FAILED, heartbeat.problem))
         return found
@@ -56,7 +53,7 @@ class AlertService:
                 log.exception("Alerts and the heartbeat are delayed")
                 await asyncio.sleep(AFTER_ERROR_SECONDS)
             was_failing, failing = failing, {kind for kind, _ in self.failures()}
-            was_newest, newest = newest, next(reversed(self._dispatcher.unrecorded()), None)
+            was_newest, newest = newest, next(reversed(self.dispatcher.unrecorded()), None)
             if failing != was_failing or newest not in (None, was_newest):
                 check_now()
             await asyncio.sleep(FOLLOW_SECONDS)
@@ -64,7 +61,7 @@ class AlertService:
     def tick(self) -> None:
         """Take over changed settings, and begin to send what is due."""
         self._configure()
-        self._dispatcher.retry_due()
+        self.dispatcher.retry_due()
         if self.heartbeat is not None:
             self.heartbeat.tick()
 
@@ -72,13 +69,13 @@ class AlertService:
         wanted, url = destinations(self._context), heartbeat_url(self._context)
         if self._context.facts.is_trial_restore:  # Its heartbeat would hide the original's outage.
             wanted, url = replace(wanted, channels={}), None
-        self._dispatcher.configure(wanted)
+        self.dispatcher.configure(wanted)
         if url is None:
             self.heartbeat = None
         elif self.heartbeat is None or self.heartbeat.url != url:
             self.heartbeat = Heartbeat(self._context, url, is_new=not is_starting)
 
-    def _note_heartbeat(self, url: str, error: NotSent | None) -> None:
+    def note_heartbeat(self, url: str, error: NotSent | None) -> None:
         self._configure()
         if self.heartbeat is not None and self.heartbeat.url == url:
             self.heartbeat.note(error)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
-from typing import Any, Final
+from dataclasses import dataclass, replace
+from typing import Any
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
+from garage_lite.context.services import NodeServices
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.workers.runtime.lazy import Lazy
@@ -35,7 +35,12 @@ lazy from garage_lite.services.certificates.settings import (
 )
 lazy from garage_lite.web.admin.api import certificates as api
 
-HTTPS: Final[ServiceKey[Lazy[HttpsService]]] = ServiceKey()
+
+@dataclass
+class WithHttps(NodeServices):
+    """The services of a node that can have a domain."""
+
+    https: Lazy[HttpsService] | None = None
 
 
 async def answer_peer(https: Lazy[HttpsService], request: RpcRequest) -> Any:
@@ -43,18 +48,18 @@ async def answer_peer(https: Lazy[HttpsService], request: RpcRequest) -> Any:
     return None if https.loaded is None else await https.loaded.answer_peer(request.payload)
 
 
-async def _service(context: NodeContext) -> HttpsService:
-    return await asyncio.shield(available(context.services.find(HTTPS)).get())
+async def _service(context: NodeContext[WithHttps]) -> HttpsService:
+    return await asyncio.shield(available(context.services.https).get())
 
 
 @reads(ops.GetHttpsStatus)
-async def get_status(context: NodeContext, request: None) -> api.HttpsStatus:
+async def get_status(context: NodeContext[WithHttps], request: None) -> api.HttpsStatus:
     return await _status(context, await _service(context))
 
 
 @changes(ops.SetHttpsSettings, password=False)
 async def set_settings(
-    context: NodeContext, request: api.SetHttpsSettingsRequest
+    context: NodeContext[WithHttps], request: api.SetHttpsSettingsRequest
 ) -> api.HttpsStatus:
     """Change the given settings and keep the others. Certificates follow in the background."""
     values = {
@@ -90,14 +95,16 @@ def _changed(old: HttpsSettings, changes: dict[str, Any]) -> HttpsSettings:
 
 
 @changes(ops.DeleteHttpsSettings, body=Body.NONE, password=False, refresh=False)
-async def delete_settings(context: NodeContext, request: None) -> api.HttpsStatus:
+async def delete_settings(context: NodeContext[WithHttps], request: None) -> api.HttpsStatus:
     service = await _service(context)
     await asyncio.shield(service.remove())
     return await _status(context, service)
 
 
 @changes(ops.RenewCertificates, password=False)
-async def renew(context: NodeContext, request: api.RenewCertificatesRequest) -> api.HttpsStatus:
+async def renew(
+    context: NodeContext[WithHttps], request: api.RenewCertificatesRequest
+) -> api.HttpsStatus:
     """Retry what has failed. With `force`, also replace the certificates that are not due."""
     service = await _service(context)
     await asyncio.shield(service.retry(force=bool(request.get("force"))))
@@ -166,7 +173,7 @@ async def _status(context: NodeContext, service: HttpsService) -> api.HttpsStatu
 
 @reads(ops.CheckDomain, post=Body.WHOLE, refresh=False)
 async def check_domain(
-    context: NodeContext, request: api.CheckDomainRequest
+    context: NodeContext[WithHttps], request: api.CheckDomainRequest
 ) -> api.CheckDomainResponse:
     """Check a domain. No setting changes."""
     text, challenge = request["domain"], request.get("challenge") or HTTP_01
@@ -219,7 +226,7 @@ def _finding_json(finding: DomainFinding, seen: Observations) -> api.DomainFindi
 
 @changes(ops.SetRouterWebPorts, password=False, refresh=False)
 async def set_router_web_ports(
-    context: NodeContext, request: api.RouterWebPorts
+    context: NodeContext[WithHttps], request: api.RouterWebPorts
 ) -> api.RouterWebPorts:
     """Have the router forward the HTTP and HTTPS ports from now on, or no longer.
 
@@ -244,7 +251,7 @@ async def set_router_web_ports(
 
 
 @finds(ConditionKind("https_failed", "check_domain"))
-def _failures(context: NodeContext, is_reported: bool) -> Details:
-    if (https := context.services.find(HTTPS)) and https.loaded:
+def _failures(context: NodeContext[WithHttps], is_reported: bool) -> Details:
+    if (https := context.services.https) and https.loaded:
         for certificate, reason in https.loaded.problems():
             yield {"certificate": certificate, "reason": reason}

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from dataclasses import dataclass
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
+from garage_lite.context.services import NodeServices
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
@@ -16,18 +16,25 @@ from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.services.dynamic_dns.service import DynamicDns
 lazy from garage_lite.web.admin.api.dynamic_dns import DynamicDnsStatus, SetDynamicDnsRequest
 
-DYNAMIC_DNS: Final[ServiceKey[Lazy[DynamicDns]]] = ServiceKey()
+
+@dataclass
+class WithDynamicDns(NodeServices):
+    """The services of a node that can keep a DNS name up to date."""
+
+    dynamic_dns: Lazy[DynamicDns] | None = None
 
 
 @reads(ops.GetDynamicDns, refresh=False)
-async def get_status(context: NodeContext, request: None) -> DynamicDnsStatus:
+async def get_status(context: NodeContext[WithDynamicDns], request: None) -> DynamicDnsStatus:
     return _status(
-        context, await asyncio.shield(available(context.services.find(DYNAMIC_DNS)).existing())
+        context, await asyncio.shield(available(context.services.dynamic_dns).existing())
     )
 
 
 @changes(ops.SetDynamicDns, password=False, refresh=False)
-async def set_settings(context: NodeContext, request: SetDynamicDnsRequest) -> DynamicDnsStatus:
+async def set_settings(
+    context: NodeContext[WithDynamicDns], request: SetDynamicDnsRequest
+) -> DynamicDnsStatus:
     """Change the given settings and keep the others. A check follows in the background, even after
     a fatal answer."""
     values = {
@@ -40,14 +47,14 @@ async def set_settings(context: NodeContext, request: SetDynamicDnsRequest) -> D
         "ipv6": request.get("ipv6"),
     }
     given = {name: value for name, value in values.items() if value is not None}
-    service = await asyncio.shield(available(context.services.find(DYNAMIC_DNS)).get())
+    service = await asyncio.shield(available(context.services.dynamic_dns).get())
     await asyncio.shield(service.change(given))
     return _status(context, service)
 
 
 @changes(ops.DeleteDynamicDns, body=Body.NONE, password=False, refresh=False)
-async def delete_settings(context: NodeContext, request: None) -> DynamicDnsStatus:
-    service = await asyncio.shield(available(context.services.find(DYNAMIC_DNS)).existing())
+async def delete_settings(context: NodeContext[WithDynamicDns], request: None) -> DynamicDnsStatus:
+    service = await asyncio.shield(available(context.services.dynamic_dns).existing())
     if service is not None:
         await asyncio.shield(service.change(None))
     return _status(context, service)
@@ -81,8 +88,8 @@ def _status(context: NodeContext, service: DynamicDns | None) -> DynamicDnsStatu
 
 
 @finds(ConditionKind("dynamic_dns_failed", "check_dynamic_dns", "settings/network"))
-def _failure(context: NodeContext, is_reported: bool) -> Details:
-    if service := context.services.find(DYNAMIC_DNS):
+def _failure(context: NodeContext[WithDynamicDns], is_reported: bool) -> Details:
+    if service := context.services.dynamic_dns:
         reason = service.error if service.loaded is None else service.loaded.problem()
         if reason is not None:
             yield {"reason": reason}

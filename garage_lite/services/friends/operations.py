@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from dataclasses import dataclass
 from typing import Final, Literal
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import NodeError
 from garage_lite.core.text.coded import coded
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
-from garage_lite.services.backup.api.operations import BACKUPS
+from garage_lite.services.backup.api.operations import WithBackups
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
@@ -37,25 +37,33 @@ lazy from garage_lite.web.admin.api.friends import (
     RemoveFriendResponse,
 )
 
-FRIENDS: Final[ServiceKey[Lazy[Friends]]] = ServiceKey()
 _INVITATION_SECONDS: Final = 7 * 24 * 3600
 _INVITATION_SECONDS_MAX: Final = 30 * 24 * 3600
 _STATUS_SECONDS: Final = 5.0
 
 
-async def _friends(context: NodeContext) -> Friends:
-    return await available(context.services.find(FRIENDS)).get()
+@dataclass
+class WithFriends(WithBackups):
+    """The services of a node that can exchange backups with friends."""
+
+    friends: Lazy[Friends] | None = None
+
+
+async def _friends(context: NodeContext[WithFriends]) -> Friends:
+    return await available(context.services.friends).get()
 
 
 @reads(ops.ListFriends, refresh=False)
-async def list_friends(context: NodeContext, request: None) -> list[Friend]:
-    friends = await available(context.services.find(FRIENDS)).existing()
+async def list_friends(context: NodeContext[WithFriends], request: None) -> list[Friend]:
+    friends = await available(context.services.friends).existing()
     found = sorted(friends.by_name.items()) if friends else []
     return await asyncio.gather(*(_friend_json(context, each) for _, each in found))
 
 
 @changes(ops.InviteFriend, password=True)
-async def invite(context: NodeContext, request: InviteFriendRequest) -> InviteFriendResponse:
+async def invite(
+    context: NodeContext[WithFriends], request: InviteFriendRequest
+) -> InviteFriendResponse:
     """An unused invitation ends when the same name is invited again, or the box is restored."""
     text, space = request["name"], request["space"]
     seconds = request.get("expiresInSecs")
@@ -75,7 +83,7 @@ async def invite(context: NodeContext, request: InviteFriendRequest) -> InviteFr
 
 
 @changes(ops.AddFriend, password=True)
-async def add(context: NodeContext, request: AddFriendRequest) -> Friend:
+async def add(context: NodeContext[WithFriends], request: AddFriendRequest) -> Friend:
     text, name = request["code"], request.get("name")
     space = request.get("space") or 0
     friends = await _friends(context)
@@ -88,7 +96,9 @@ async def add(context: NodeContext, request: AddFriendRequest) -> Friend:
 
 
 @changes(ops.RemoveFriend, password=True)
-async def remove(context: NodeContext, request: RemoveFriendRequest) -> RemoveFriendResponse:
+async def remove(
+    context: NodeContext[WithFriends], request: RemoveFriendRequest
+) -> RemoveFriendResponse:
     text, delete_backup = request["name"], bool(request.get("deleteBackup"))
     friends = await _friends(context)
     friendship = friends.named(text)
@@ -96,7 +106,7 @@ async def remove(context: NodeContext, request: RemoveFriendRequest) -> RemoveFr
     # An unused vault is not worth keeping. One whose size is unknown is.
     is_deleted = delete_backup or (here is not None and here["used"] == 0)
     await friends.remove(name, delete_backup=is_deleted)
-    backups = context.services.find(BACKUPS)
+    backups = context.services.backups
     if backups is not None and backups.record.find(friendship.backend.address):
         await backups.clear_schedule(friendship.backend.address)
     return {"name": name, "keptBucket": None if is_deleted or not here else here["bucket"]}
@@ -104,14 +114,16 @@ async def remove(context: NodeContext, request: RemoveFriendRequest) -> RemoveFr
 
 @changes(ops.GetFriendRecoveryCode, password=True, refresh=False)
 async def get_recovery_code(
-    context: NodeContext, request: GetFriendRecoveryCodeRequest
+    context: NodeContext[WithFriends], request: GetFriendRecoveryCodeRequest
 ) -> GetFriendRecoveryCodeResponse:
     name = request["name"]
     return {"recoveryCode": (await _friends(context)).recovery_code(name).encode()}
 
 
 @changes(ops.ImportFriendBackup, password=True, refresh=False)
-async def import_backup(context: NodeContext, request: ImportFriendBackupRequest) -> Friend:
+async def import_backup(
+    context: NodeContext[WithFriends], request: ImportFriendBackupRequest
+) -> Friend:
     name, folder = request["name"], request["folder"]
     friends = await _friends(context)
     await friends.start_import(name, folder)
@@ -119,7 +131,9 @@ async def import_backup(context: NodeContext, request: ImportFriendBackupRequest
 
 
 @changes(ops.ExportFriendBackup, password=True, refresh=False)
-async def export_backup(context: NodeContext, request: ExportFriendBackupRequest) -> Friend:
+async def export_backup(
+    context: NodeContext[WithFriends], request: ExportFriendBackupRequest
+) -> Friend:
     name, folder = request["name"], request["folder"]
     friends = await _friends(context)
     await friends.start_export(name, folder)
@@ -127,7 +141,9 @@ async def export_backup(context: NodeContext, request: ExportFriendBackupRequest
 
 
 @changes(ops.CancelFriendCopy, password=False, refresh=False)
-async def cancel_copy(context: NodeContext, request: CancelFriendCopyRequest) -> Friend:
+async def cancel_copy(
+    context: NodeContext[WithFriends], request: CancelFriendCopyRequest
+) -> Friend:
     name = request["name"]
     friends = await _friends(context)
     friendship = friends.named(name)
@@ -142,7 +158,7 @@ async def cancel_copy(context: NodeContext, request: CancelFriendCopyRequest) ->
     return await _friend_json(context, friendship)
 
 
-async def _friend_json(context: NodeContext, friendship: Friendship) -> Friend:
+async def _friend_json(context: NodeContext[WithFriends], friendship: Friendship) -> Friend:
     friend, links = friendship.friend, friendship.links
     copies = (await _friends(context)).copies
     state: Literal["invited", "expired", "online", "offline"]

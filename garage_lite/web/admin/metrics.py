@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import MIRROR_STATES
 from garage_lite.core.cluster.block.flow_control import ByteSemaphore
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.options import MetadataStatus
@@ -29,7 +28,6 @@ from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.disks import as_shown
 from garage_lite.web.admin.prometheus import Exposition, Sample
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 lazy from garage_lite.core.store.objects.website_cache import WebsiteCache
 
 _LISTENERS: Final = {
@@ -436,7 +434,7 @@ def _budgets(page: Exposition, context: NodeContext) -> None:
 
 
 def _backups(page: Exposition, context: NodeContext) -> None:
-    record = BackupRecord() if context.backups is None else context.backups.record
+    record = BackupRecord() if context.services.backups is None else context.services.backups.record
     now_ms, good = context.clock.now_ms(), record.last_good
     times: list[Sample] = []
     failing: list[Sample] = []
@@ -473,7 +471,7 @@ def _backups(page: Exposition, context: NodeContext) -> None:
 
 
 def _system_updates(page: Exposition, context: NodeContext) -> None:
-    system = context.services.find(SYSTEM_UPDATES)
+    system = context.services.system_updates
     problems = system.problems() if system else {}
     page.samples(
         "garage_lite_system_problem",
@@ -484,7 +482,7 @@ def _system_updates(page: Exposition, context: NodeContext) -> None:
 
 
 def _mirrors(page: Exposition, context: NodeContext) -> None:
-    service = context.services.find(MIRROR_STATES)
+    service = context.services.mirrors
     mirrors = service and service.loaded
     figures = mirrors.figures(context.clock.now_ms()) if mirrors else {}
     behind = ["*"] if service and service.error else dict(mirrors.behind() if mirrors else ())

@@ -2,16 +2,13 @@
 
 from types import SimpleNamespace
 
-from garage_lite.context.services import Services
 from garage_lite.core.health.conditions import Observations
-from garage_lite.services import operations  # noqa: F401 - It declares the services' kinds.
+from garage_lite.services.operations import AllServices
 
 
-def context_with(services=(), queues=(), router_port=None):
-    """Return what the declarations read of an AdminContext. `services` are by ServiceKey."""
-    registered = Services()
-    for key, service in dict(services).items():
-        registered.add(key, service)
+def context_with(queues=(), router_port=None, **services):
+    """Return what the declarations read of a NodeContext. `services` are fields of AllServices."""
+    registered = AllServices(**services)
     storage = SimpleNamespace(events=SimpleNamespace(summary=lambda: (queues, 0)))
     storage.quotas = SimpleNamespace(refused={})
     storage.mass_changes = SimpleNamespace(open=dict)
@@ -23,9 +20,9 @@ def context_with(services=(), queues=(), router_port=None):
     return context
 
 
-def observing(*arguments, **options):
+def observing(**options):
     """Return the observations of a healthy node "a" with `context_with` these arguments."""
-    return Observations("a", 0, (), context=context_with(*arguments, **options))
+    return Observations("a", 0, (), context=context_with(**options))
 
 
 def returning(**results):

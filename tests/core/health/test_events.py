@@ -28,7 +28,6 @@ from garage_lite.core.health.events import (
     trim_log,
 )
 from garage_lite.core.health.kinds import HealthCondition
-from garage_lite.services.auto_update.operations import AUTO_UPDATE
 from garage_lite.web.admin.handlers.event_messages import sentence_of
 from tests.core.health.services import context_with, loaded
 
@@ -238,7 +237,7 @@ def test_a_release_is_announced_once_for_the_cluster() -> None:
     trio = ThreeNodes()
     for node, version in (("a", "1.0"), ("b", "1.0"), ("c", "1.1")):
         trio.more[node] = {
-            "context": context_with({AUTO_UPDATE: loaded(available=version, problem=None)})
+            "context": context_with(auto_update=loaded(available=version, problem=None))
         }
         trio.pass_time(REPEAT_INTERVAL_MS // 1000)
     assert trio.told == ["a: update_available:a noticed", "c: update_available:c noticed"]
@@ -248,6 +247,6 @@ def test_a_failed_version_is_reported_during_another_update_problem() -> None:
     trio = ThreeNodes()
     for error, version, told in (("404", None, 1), ("500", None, 1), ("x", "1", 2), ("x", "2", 3)):
         service = loaded(available=None, problem=error, failed_version=version)
-        trio.more["a"] = {"context": context_with({AUTO_UPDATE: service})}
+        trio.more["a"] = {"context": context_with(auto_update=service)}
         trio.pass_time(600)
         assert trio.told == ["a: update_failed:a begun"] * told

@@ -27,7 +27,6 @@ from garage_lite.core.health.remedies import (
 )
 from garage_lite.core.migrations.messages import with_sentence_code
 from garage_lite.core.text.coded import with_code
-from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.service import BackupObservation
 from tests.core.health.services import observing, returning
 
@@ -200,7 +199,7 @@ def reworded(problems):
 )
 def test_the_advice_for_a_failed_and_overdue_backup_fits_the_cause(error, expected):
     backup = BackupObservation("friend:ben", with_sentence_code(error), is_overdue=True)
-    seen = conditions(observing({BACKUPS: returning(observations=(backup,))}))
+    seen = conditions(observing(backups=returning(observations=(backup,))))
     logged = json.dumps([HealthEvent(0, Transition.BEGUN, each).pack() for each in seen])
     offered = [event.about.actions(SITUATION) for event in read_events(json.loads(logged))]
     assert [[action.name for action in each] for each in offered] == [[expected]] * 2

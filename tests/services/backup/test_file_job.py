@@ -185,7 +185,7 @@ async def test_the_status_has_a_paused_restore_after_a_restart(monkeypatch):
         (report,) = jobs.of(None, NodeFileRestore.kind)
         jobs.start(NodeFileRestore.continuing(service, jobs.services, report))
         context = SimpleNamespace(
-            services=SimpleNamespace(find=lambda _: service),
+            services=SimpleNamespace(backups=service),
             bucket_jobs=SimpleNamespace(loaded=jobs),
         )
         state = dict.fromkeys(("lastGood", "lastError", "progress", "isOverdue"))

@@ -14,7 +14,6 @@ from garage_lite.core.health.events import new_events, still_open
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup import due
 from garage_lite.services.backup.api.conditions import HISTORY_DAMAGED
-from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.due import is_sample_due
 from garage_lite.services.backup.repository import pack
@@ -44,7 +43,7 @@ async def backed_up(node, **retention):
 
 def alerts(service, events):
     """Make a health check, and return the kinds of all events so far."""
-    seen, now_ms = observing({BACKUPS: service}), 10 * len(events)
+    seen, now_ms = observing(backups=service), 10 * len(events)
     events += new_events(conditions(seen, still_open(events)), events, now_ms, seen)
     return [each.about.kind for each in events]
 

@@ -28,7 +28,6 @@ from garage_lite.core.migrations.messages import with_sentence_code
 from garage_lite.core.records import unpack
 from garage_lite.core.text.coded import with_code
 from garage_lite.services.backup.api.conditions import BACKUP_FAILED
-from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.services.backup.due import (
     check_share,
     is_run_due,
@@ -89,7 +88,7 @@ def test_a_record_survives_saving():
 
 def check(events, *backups):
     """Run one health check, and return the sentences that it adds to the displayed events."""
-    seen = observing({BACKUPS: returning(observations=backups)})
+    seen = observing(backups=returning(observations=backups))
     now_ms = 10 * len(events)
     new = new_events(conditions(seen, still_open(events)), events, now_ms, seen)
     events += new

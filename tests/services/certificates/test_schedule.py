@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from garage_lite.core.health.conditions import conditions
-from garage_lite.services.certificates.operations import HTTPS
 from garage_lite.services.certificates.schedule import HOUR_MS, MINUTE_MS, CertificateRecord
 from tests.core.health.services import loaded, observing
 
@@ -58,5 +57,5 @@ def test_alerts():
 
 
 def test_one_failed_certificate_does_not_hide_another():
-    observed = observing({HTTPS: loaded(problems=(("a.org", "no"), ("b.org", "no")))})
+    observed = observing(https=loaded(problems=(("a.org", "no"), ("b.org", "no"))))
     assert len({each.key for each in conditions(observed)}) == 2

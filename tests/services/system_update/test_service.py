@@ -20,7 +20,6 @@ from garage_lite.system import SystemEntropy
 from garage_lite.updates import package
 from garage_lite.updates.settings import UpdateSettings, change_utc_offset, save_settings
 from garage_lite.web.admin.handlers.event_messages import message_of
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.server_messages import translate_message
 from tests.core.health.services import observing
 from tests.services.system_update.system import NEW, NEWER, OLD, System
@@ -83,7 +82,7 @@ class Box(System):
     async def problems(self, passed_s=0):
         """Return the details by topic. Each must make an alert in both languages."""
         await self.after(passed_s)
-        found = conditions(observing({SYSTEM_UPDATES: self.service}))
+        found = conditions(observing(system_updates=self.service))
         for each in found:
             for turn in (Transition.BEGUN, Transition.ENDED):
                 assert all(message_of(HealthEvent(0, turn, each), to, "") for to in ("en", "fr"))

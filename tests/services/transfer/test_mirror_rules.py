@@ -16,7 +16,6 @@ from garage_lite.services.transfer.client.providers import PartRules
 from garage_lite.services.transfer.mirror import bandwidth
 from garage_lite.services.transfer.mirror.bandwidth import Pacer, normal_bandwidth
 from garage_lite.services.transfer.mirror.destination import part_spans
-from garage_lite.services.transfer.mirror.operations import MIRRORS
 from garage_lite.services.transfer.mirror.record import MirrorRecord, Run, Settings
 from garage_lite.web.admin.handlers.event_messages import message_of
 from tests.core.health.services import loaded, observing
@@ -54,7 +53,7 @@ def test_a_mirror_is_behind_when_its_copy_is_too_old():
 @pytest.mark.parametrize("language", ["en", "fr"])
 def test_the_alert_names_the_mirrors_and_a_cause(language):
     behind = (("photos", "It is unreachable."), ("videos", "Other."))
-    (found,) = conditions(observing({MIRRORS: loaded(behind=behind)}))
+    (found,) = conditions(observing(mirrors=loaded(behind=behind)))
     text = message_of(HealthEvent(0, Transition.BEGUN, found), language, "").text
     assert "photos, videos. It is unreachable." in text
 

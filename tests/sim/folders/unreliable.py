@@ -153,7 +153,7 @@ class Unreliable(Simulated):
     @on_node
     async def _handle(self, node: Node, http: Any) -> int:
         jobs, principal = SimpleNamespace(get=partial(self._runner, node)), self.principals[KEY]
-        services = SimpleNamespace(find=lambda _: jobs)
+        services = SimpleNamespace(folder_jobs=jobs)
         admin = SimpleNamespace(storage=node.storage, services=services)
         attached, key = (
             SimpleNamespace(s3=store_of(node), admin=admin),

@@ -10,7 +10,6 @@ from garage_lite.core.model.lifecycle import build_document
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.server.admin_context import admin_context
 from garage_lite.services.alerts.monitor import HealthMonitor
-from garage_lite.services.backup.api.operations import BACKUPS
 from garage_lite.web.admin.operations import call
 from tests.sim.harness.loop import SimClock
 from tests.sim.year.home import BUCKET, Home
@@ -52,7 +51,7 @@ class PartTimeBox(Home):
         self.day, self.host.clock = day, BootClock((wrong_days * DAY + _TO_MORNING) * 10**6)
         await self.start()
         self._admin = replace(admin_context(self.node, _NO_MESH), mesh=None)
-        self._admin.services.add(BACKUPS, self.backups)
+        self._admin.services.backups = self.backups
         self._monitor = HealthMonitor(self._admin)
 
     async def set_up(self):

@@ -14,7 +14,6 @@ from garage_lite.core.store.multipart import abandoned
 from garage_lite.core.table.schema import Update
 from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.web.admin.handlers import old_uploads
-from garage_lite.web.admin.handlers.workers import LIFECYCLE
 from tests.support.objects import get, open_upload, put_part
 from tests.web.admin.versioned_bucket import Versioned
 
@@ -174,7 +173,7 @@ async def test_days_that_the_lifecycle_rules_doubt_do_not_count(b):
     b.pass_days(30)
     worker = LifecycleWorker.__new__(LifecycleWorker)
     worker.calendar, worker._days = Calendar(), TrustedDays(None, last_day, 1000)
-    b.context.services.add(LIFECYCLE, worker)
+    b.context.services.lifecycle = worker
     worker._days.observe(last_day + 30, None, lambda: 0)
     assert await b.count() == await b.abort() == (1, 1)
     worker._days.observe(last_day + 30, 0, lambda: 1000)

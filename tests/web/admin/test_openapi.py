@@ -14,7 +14,6 @@ import pytest
 from blake3 import blake3
 
 from garage_lite import __version__
-from garage_lite.context.services import VOLTAGE
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.services.operations import OPERATIONS
 from garage_lite.web.admin.openapi import FILE, PATHS, document
@@ -368,7 +367,7 @@ async def _node(answers: Answers, lone: Lone) -> None:
     await answers.here("ListDisks")
     await answers.here("GetDiskJobs")
     await answers.here("AcknowledgeDisk", {"disk": disk.id})
-    lone.context.services.add(VOLTAGE, AsyncMock(seconds_since_low=lambda: None))
+    lone.context.services.voltage = AsyncMock(seconds_since_low=lambda: None)
     await answers.here("AcknowledgeUndervoltage")
     lone.context.membership.retirement.give_up = AsyncMock()
     await answers.here("GiveUpRetirementCopy")

@@ -19,7 +19,7 @@ from garage_lite.core.health.kinds import (
 )
 from garage_lite.core.health.remedies import RemedyAction, Situation
 from garage_lite.core.text.coded import code_of
-from garage_lite.services.backup.api.operations import BACKUPS
+from garage_lite.services.backup.api.operations import WithBackups
 from garage_lite.services.backup.due import (
     REPAIRING,
     problem_codes,
@@ -37,8 +37,8 @@ _FOR_PROBLEM: Final = {
 """The remedy for each problem of an incomplete backup. The first that applies is offered."""
 
 
-def _destinations(context: NodeContext) -> tuple[BackupObservation, ...]:
-    backups = context.services.find(BACKUPS)
+def _destinations(context: NodeContext[WithBackups]) -> tuple[BackupObservation, ...]:
+    backups = context.services.backups
     return () if backups is None else backups.observations()
 
 
@@ -46,7 +46,7 @@ def _found_by(rule: Callable[[BackupObservation], Detail | None], kind: Conditio
     """`rule` returns the detail of a destination that has the condition, and otherwise None."""
 
     @finds(kind)
-    def find(context: NodeContext, is_reported: bool) -> Details:
+    def find(context: NodeContext[WithBackups], is_reported: bool) -> Details:
         for at, backup in enumerate(_destinations(context)):
             if (detail := rule(backup)) is not None:
                 # A stored condition without a destination is about the first, and keeps its key.
@@ -80,7 +80,7 @@ def _remedy(condition: HealthCondition, situation: Situation) -> Iterator[Remedy
         yield RemedyAction("check_backup" if is_folder else "check_offsite_backup", page="settings")
 
 
-def _at_end(context: NodeContext, detail: Detail) -> Detail:
+def _at_end(context: NodeContext[WithBackups], detail: Detail) -> Detail:
     """Mark a destination that was removed, so that it is not said to work again."""
     scheduled, path = [each.address for each in _destinations(context)], detail.get("path")
     return {} if path in scheduled or (path is None and scheduled) else {TURNED_OFF: True}
@@ -129,7 +129,7 @@ _found_by(
 
 
 @finds(ConditionKind("placeholder_passphrase", "replace_passphrase", "settings", is_private=True))
-def _placeholder_passphrases(context: NodeContext, is_reported: bool) -> Details:
+def _placeholder_passphrases(context: NodeContext[WithBackups], is_reported: bool) -> Details:
     for backup in _destinations(context):
         if backup.has_placeholder:
             yield {"subject": backup.address}

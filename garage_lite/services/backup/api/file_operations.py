@@ -16,7 +16,7 @@ from garage_lite.core.records import unpack
 from garage_lite.core.text.coded import coded
 from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.core.workers.restore_progress import Phase, RestoreProgress
-from garage_lite.services.backup.api.operations import BACKUPS, RESTORE_KIND
+from garage_lite.services.backup.api.operations import RESTORE_KIND, WithBackups
 from garage_lite.services.backup.host import import_in_thread
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.repository.caches import with_sound_cache
@@ -63,9 +63,9 @@ POLL_SECONDS: Final = 3.0
 """How long a request with `poll` waits for its listing."""
 
 
-async def continue_restores(context: NodeContext) -> None:
+async def continue_restores(context: NodeContext[WithBackups]) -> None:
     """Start the file restores again that were running when the node stopped."""
-    backups = available(context.services.find(BACKUPS))
+    backups = available(context.services.backups)
     if not backups.record.destinations:
         return
     jobs = await context.bucket_jobs.get()
@@ -88,7 +88,7 @@ def _generation_fields(
 
 
 @reads(ops.BrowseBackup, post=Body.WHOLE, refresh=False)
-async def browse(context: NodeContext, request: BrowseBackupRequest) -> BackupListing:
+async def browse(context: NodeContext[WithBackups], request: BrowseBackupRequest) -> BackupListing:
     destination, to_ms = _generation_fields(request)
     bucket, prefix = request.get("bucket"), request.get("prefix") or ""
     token = request.get("continuationToken") or ""
@@ -100,7 +100,7 @@ async def browse(context: NodeContext, request: BrowseBackupRequest) -> BackupLi
     except ValueError:
         raise bad_request("The continuation token is not valid.") from None
     await import_in_thread("files.browsing")
-    backups = available(context.services.find(BACKUPS))
+    backups = available(context.services.backups)
     wanted = destination, to_ms, bucket, prefix, start, bool(request.get("history"))
     work = partial(_listing, backups, *wanted)
     found = await backups.listings.result(wanted, work, POLL_SECONDS if poll else None)
@@ -164,17 +164,21 @@ def _page_json(page: Page) -> BackupListing:
 
 
 @changes(ops.RestoreFromBackup, password=True)
-async def restore_files(context: NodeContext, request: RestoreFromBackupRequest) -> BackupRestore:
+async def restore_files(
+    context: NodeContext[WithBackups], request: RestoreFromBackupRequest
+) -> BackupRestore:
     return await _start(context, request, preview=False)
 
 
 @reads(ops.PreviewBackupRestore, post=Body.WHOLE)
-async def preview_restore(context: NodeContext, request: RestoreFromBackupRequest) -> BackupRestore:
+async def preview_restore(
+    context: NodeContext[WithBackups], request: RestoreFromBackupRequest
+) -> BackupRestore:
     return await _start(context, request, preview=True)
 
 
 async def _start(
-    context: NodeContext, request: RestoreFromBackupRequest, *, preview: bool
+    context: NodeContext[WithBackups], request: RestoreFromBackupRequest, *, preview: bool
 ) -> BackupRestore:
     destination, to_ms = _generation_fields(request)
     source, target = request["bucket"], request["bucketId"]
@@ -184,7 +188,7 @@ async def _start(
         raise bad_request("Name a bucket.")
     if key == "" or (key and prefix):
         raise bad_request("Give either a key or a prefix, or neither for the whole bucket.")
-    backups, bucket = available(context.services.find(BACKUPS)), existing_bucket(context, target)
+    backups, bucket = available(context.services.backups), existing_bucket(context, target)
     if is_guest_bucket(bucket):
         raise bad_request("That bucket holds a friend's backup. Choose another.")
     address = (await backups.location(destination)).address
@@ -211,7 +215,7 @@ async def _start(
 
 @reads(ops.ListBackupRestores)
 async def list_restores(
-    context: NodeContext, request: ListBackupRestoresParameters
+    context: NodeContext[WithBackups], request: ListBackupRestoresParameters
 ) -> list[BackupRestore]:
     bucket = request.get("bucketId")
     wanted = None if bucket is None else existing_bucket(context, bucket).id
@@ -222,18 +226,18 @@ async def list_restores(
 
 @changes(ops.CancelBackupRestore, password=False)
 async def cancel_restore(
-    context: NodeContext, request: CancelBucketRestoreRequest
+    context: NodeContext[WithBackups], request: CancelBucketRestoreRequest
 ) -> BackupRestore:
     missing = "This node has no restore of this bucket with that id."
     return await _restore_json(context, await cancel_job(context, request, RESTORE_KIND, missing))
 
 
-async def _restore_json(context: NodeContext, report: BucketReport) -> BackupRestore:
+async def _restore_json(context: NodeContext[WithBackups], report: BucketReport) -> BackupRestore:
     status = job_json(report)
     job = cast("NodeFileRestore | None", (await context.bucket_jobs.get()).running(report))
     position = (job.current_report() if job else report).position
     address, to_ms = report.request["destination"], report.request.get("to_ms")
-    if report.can_continue and available(context.services.find(BACKUPS)).record.find(address):
+    if report.can_continue and available(context.services.backups).record.find(address):
         status["state"], status["error"] = "running", None  # The node is starting.
     generations = position.get("undo_generations") or position.get("generations", ())
     stored_progress = position.get("progress", {"phase": Phase.BACKUP})

@@ -3,10 +3,11 @@ passphrase or a secret key."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final, Literal, cast
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
+from garage_lite.context.services import NodeServices
 from garage_lite.core.health.backups import (
     FRIEND_PREFIX,
     BackupSchedule,
@@ -46,7 +47,6 @@ lazy from garage_lite.web.admin.api.backup import (
     SetBackupScheduleRequest,
 )
 
-BACKUPS: Final[ServiceKey[BackupService]] = ServiceKey()
 RESTORE_KIND: Final = "backup restore"
 """That of `FileRestoreJob`."""
 _JOBS: Final[dict[Kind, Literal["run", "verification", "check"]]] = {
@@ -56,15 +56,24 @@ _JOBS: Final[dict[Kind, Literal["run", "verification", "check"]]] = {
 }
 
 
+@dataclass
+class WithBackups(NodeServices):
+    """The services of a node that makes backups."""
+
+    backups: BackupService | None = None
+
+
 @reads(ops.GetBackupStatus, refresh=False)
-async def get_status(context: NodeContext, request: None) -> BackupStatus:
+async def get_status(context: NodeContext[WithBackups], request: None) -> BackupStatus:
     return _status(context)
 
 
 @changes(ops.SetBackupSchedule, password=True, refresh=False)
-async def set_schedule(context: NodeContext, request: SetBackupScheduleRequest) -> BackupStatus:
+async def set_schedule(
+    context: NodeContext[WithBackups], request: SetBackupScheduleRequest
+) -> BackupStatus:
     """Add, change or replace a destination, or remove one or all."""
-    backups = available(context.services.find(BACKUPS))
+    backups = available(context.services.backups)
     folder, destination = request.get("folder"), request.get("destination")
     interval_s, options = request.get("intervalSeconds"), _options(request)
     force, remove = bool(request.get("force")), bool(request.get("remove"))
@@ -106,71 +115,71 @@ def _options(request: SetBackupScheduleRequest) -> ScheduleOptions:
 
 
 @changes(ops.StartBackup, body=Body.NONE, password=False, refresh=False)
-async def start(context: NodeContext, request: BackupSelection) -> BackupStatus:
-    backups, destination = available(context.services.find(BACKUPS)), request.get("destination")
+async def start(context: NodeContext[WithBackups], request: BackupSelection) -> BackupStatus:
+    backups, destination = available(context.services.backups), request.get("destination")
     backups.run_now(destination)
     await backups.save_requests()
     return _status(context)
 
 
 @changes(ops.VerifyBackup, body=Body.NONE, password=False, refresh=False)
-async def verify(context: NodeContext, request: BackupSelection) -> BackupStatus:
+async def verify(context: NodeContext[WithBackups], request: BackupSelection) -> BackupStatus:
     destination = request.get("destination")
-    available(context.services.find(BACKUPS)).verify_now(destination)
-    await available(context.services.find(BACKUPS)).save_requests()
+    available(context.services.backups).verify_now(destination)
+    await available(context.services.backups).save_requests()
     return _status(context)
 
 
 @changes(ops.PauseBackup, body=Body.NONE, password=False, refresh=False)
-async def pause(context: NodeContext, request: BackupSelection) -> BackupStatus:
-    await available(context.services.find(BACKUPS)).set_paused(request.get("destination"), True)
+async def pause(context: NodeContext[WithBackups], request: BackupSelection) -> BackupStatus:
+    await available(context.services.backups).set_paused(request.get("destination"), True)
     return _status(context)
 
 
 @changes(ops.ResumeBackup, body=Body.NONE, password=False, refresh=False)
-async def resume(context: NodeContext, request: BackupSelection) -> BackupStatus:
-    await available(context.services.find(BACKUPS)).set_paused(request.get("destination"), False)
+async def resume(context: NodeContext[WithBackups], request: BackupSelection) -> BackupStatus:
+    await available(context.services.backups).set_paused(request.get("destination"), False)
     return _status(context)
 
 
 @changes(ops.ConfirmBackupPassphrase, password=False, refresh=False)
 async def confirm_passphrase(
-    context: NodeContext, request: ConfirmBackupPassphraseRequest
+    context: NodeContext[WithBackups], request: ConfirmBackupPassphraseRequest
 ) -> BackupStatus:
     destination, typed = request["destination"], request["passphrase"]
-    await available(context.services.find(BACKUPS)).confirm_passphrase(destination, typed)
+    await available(context.services.backups).confirm_passphrase(destination, typed)
     return _status(context)
 
 
 @changes(ops.ChangeBackupPassphrase, password=True, refresh=False)
 async def change_passphrase(
-    context: NodeContext, request: ChangeBackupPassphraseRequest
+    context: NodeContext[WithBackups], request: ChangeBackupPassphraseRequest
 ) -> BackupStatus:
     destination, chosen = request["destination"], request.get("passphrase")
     generated = request.get("generatedPassphrase")
     if (chosen is None) == (generated is None):
         raise bad_request("Give either passphrase or generatedPassphrase.")
-    backups = available(context.services.find(BACKUPS))
+    backups = available(context.services.backups)
     await backups.change_passphrase(destination, chosen or generated or "", chosen is None)
     return _status(context)
 
 
 @changes(ops.EndTrialRestore, body=Body.NONE, password=True, refresh=False)
-async def end_trial(context: NodeContext, request: None) -> BackupStatus:
-    await available(context.services.find(BACKUPS)).end_trial()
+async def end_trial(context: NodeContext[WithBackups], request: None) -> BackupStatus:
+    await available(context.services.backups).end_trial()
     return _status(context)
 
 
 @reads(ops.ListBackupGenerations, refresh=False)
 async def list_generations(
-    context: NodeContext, request: ListBackupGenerationsParameters
+    context: NodeContext[WithBackups], request: ListBackupGenerationsParameters
 ) -> BackupGenerations:
     destination = request["destination"]
-    return await available(context.services.find(BACKUPS)).generations(destination)
+    return await available(context.services.backups).generations(destination)
 
 
-def _status(context: NodeContext) -> BackupStatus:
-    backups, now_ms = available(context.services.find(BACKUPS)), context.clock.now_ms()
+def _status(context: NodeContext[WithBackups]) -> BackupStatus:
+    backups, now_ms = available(context.services.backups), context.clock.now_ms()
     destinations, good = backups.record.destinations, backups.record.last_good
     first = backups.record.schedule or next(iter(destinations), None)
     failures = [each.failure for each in destinations if each.failure]
@@ -200,8 +209,10 @@ def _status(context: NodeContext) -> BackupStatus:
     }
 
 
-def _destination(context: NodeContext, schedule: BackupSchedule, now_ms: int) -> BackupDestination:
-    backups = available(context.services.find(BACKUPS))
+def _destination(
+    context: NodeContext[WithBackups], schedule: BackupSchedule, now_ms: int
+) -> BackupDestination:
+    backups = available(context.services.backups)
     address, good_ms = schedule.address, schedule.good_ms
     secrets, runner = backups.secrets.of(address), backups.dispatcher.runner(address)
     waiting = backups.dispatcher.obstacle(address)
@@ -239,9 +250,9 @@ def _destination(context: NodeContext, schedule: BackupSchedule, now_ms: int) ->
     }
 
 
-def _restore(context: NodeContext, address: str) -> BackupDestinationRestore:
+def _restore(context: NodeContext[WithBackups], address: str) -> BackupDestinationRestore:
     """Describe the active file restore, or else the oldest one that is paused or waits."""
-    progress = available(context.services.find(BACKUPS)).dispatcher.restore_progress(address)
+    progress = available(context.services.backups).dispatcher.restore_progress(address)
     is_paused = False
     if progress is None and (jobs := context.bucket_jobs.loaded) is not None:
         for report in jobs.of(None, RESTORE_KIND):

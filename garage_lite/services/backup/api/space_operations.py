@@ -34,7 +34,7 @@ lazy from garage_lite.web.admin.api.backup import (
 async def estimate(context: NodeContext, request: GetBackupEstimateRequest) -> BackupEstimate:
     """Without a scheduled destination, the estimate is for a new one with default settings."""
     address, changes = request.get("destination") or "", BucketChanges(request.get("leaveOut", ()))
-    schedule = context.backups and context.backups.record.find(address)
+    schedule = context.services.backups and context.services.backups.record.find(address)
     schedule = schedule or BackupSchedule("", INTERVAL_SECONDS_DEFAULT, 0, retention=Retention())
     own, total = own_buckets(context.catalog.buckets()), 0
     buckets: list[BackupBucketSize] = []

@@ -5,10 +5,10 @@ console can't name a path, but only a USB disk that the box does not use."""
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from dataclasses import dataclass
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
+from garage_lite.context.services import NodeServices
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
 from garage_lite.core.text.coded import code_of, coded
@@ -44,21 +44,28 @@ lazy from garage_lite.web.admin.api.imports import (
     StartSetAsideImportRequest,
 )
 
-IMPORTS: Final[ServiceKey[Lazy[Imports]]] = ServiceKey()
-PRIVILEGED: Final[ServiceKey[PrivilegedClient]] = ServiceKey()
+
+@dataclass
+class WithImports(NodeServices):
+    """The services of a node that can import files."""
+
+    imports: Lazy[Imports] | None = None
+    privileged: PrivilegedClient | None = None
 
 
 @changes(ops.ListImportSourceBuckets, password=False, refresh=False)
 async def list_source_buckets(
-    context: NodeContext, request: ListImportSourceBucketsRequest
+    context: NodeContext[WithImports], request: ListImportSourceBucketsRequest
 ) -> ListImportSourceBucketsResponse:
     access = _access(request)
-    found = await (await available(context.services.find(IMPORTS)).get()).probe(access, ())
+    found = await (await available(context.services.imports).get()).probe(access, ())
     return {"url": found.access.url, "buckets": found.buckets}
 
 
 @changes(ops.StartImport, password=False, refresh=False)
-async def start_import(context: NodeContext, request: StartImportRequest) -> ImportReport:
+async def start_import(
+    context: NodeContext[WithImports], request: StartImportRequest
+) -> ImportReport:
     access, buckets = _access(request), request.get("buckets") or []
     options = ImportOptions(
         versions=bool(request.get("versions")),
@@ -66,18 +73,20 @@ async def start_import(context: NodeContext, request: StartImportRequest) -> Imp
         ignore_etags=bool(request.get("ignoreEtags")),
         recheck=bool(request.get("recheck")),
     )
-    service = await available(context.services.find(IMPORTS)).get()
+    service = await available(context.services.imports).get()
     return _import_json(service, await service.start(access, buckets, options))
 
 
 @reads(ops.ListImportDisks, refresh=False)
-async def list_import_disks(context: NodeContext, request: None) -> ListImportDisksResponse:
+async def list_import_disks(
+    context: NodeContext[WithImports], request: None
+) -> ListImportDisksResponse:
     return {"disks": await _disks(context)}
 
 
 @changes(ops.StartFolderImport, password=False)
 async def start_folder_import(
-    context: NodeContext, request: StartFolderImportRequest
+    context: NodeContext[WithImports], request: StartFolderImportRequest
 ) -> ImportReport:
     if reader := request.get("reader"):
         name, access = reader["name"], FolderAccess(reader["origin"], secret=reader["secret"])
@@ -92,23 +101,23 @@ async def start_folder_import(
         keep_both=bool(request.get("keepBoth")),
         check=bool(request.get("check")),
     )
-    service = await available(context.services.find(IMPORTS)).get()
+    service = await available(context.services.imports).get()
     record = await service.start_folder(name, access, trim(request["bucket"]), options)
     return _import_json(service, record)
 
 
 @changes(ops.StartSetAsideImport, password=False)
 async def start_set_aside_import(
-    context: NodeContext, request: StartSetAsideImportRequest
+    context: NodeContext[WithImports], request: StartSetAsideImportRequest
 ) -> ImportReport:
-    service = await available(context.services.find(IMPORTS)).get()
+    service = await available(context.services.imports).get()
     record = await service.start_set_aside(request["name"], separate=bool(request.get("separate")))
     return _import_json(service, record)
 
 
-async def _disks(context: NodeContext) -> list[ImportDisk] | None:
+async def _disks(context: NodeContext[WithImports]) -> list[ImportDisk] | None:
     try:
-        found = await (context.services.find(PRIVILEGED) or NO_SERVICE).call("list_import_volumes")
+        found = await (context.services.privileged or NO_SERVICE).call("list_import_volumes")
     except Refused as refused:
         if refused.code != "absent":
             raise
@@ -125,15 +134,17 @@ async def _disks(context: NodeContext) -> list[ImportDisk] | None:
 
 
 @reads(ops.ListImports, refresh=False)
-async def list_imports(context: NodeContext, request: None) -> list[ImportSummary]:
-    loader = context.services.find(IMPORTS)
+async def list_imports(context: NodeContext[WithImports], request: None) -> list[ImportSummary]:
+    loader = context.services.imports
     service = loader and await loader.existing()
     return [_summary_json(service, record) for record in service.records] if service else []
 
 
 @reads(ops.GetImport, refresh=False)
-async def get_import(context: NodeContext, request: GetImportParameters) -> ImportReport:
-    service = await available(context.services.find(IMPORTS)).get()
+async def get_import(
+    context: NodeContext[WithImports], request: GetImportParameters
+) -> ImportReport:
+    service = await available(context.services.imports).get()
     report = _import_json(service, service.find(request["id"]))
     if (offset := request.get("listOffset")) is not None:
         report["listText"], report["listNext"] = await service.read_list(request["id"], offset)
@@ -141,8 +152,10 @@ async def get_import(context: NodeContext, request: GetImportParameters) -> Impo
 
 
 @changes(ops.CancelImport, password=False, refresh=False)
-async def cancel_import(context: NodeContext, request: CancelImportRequest) -> ImportReport:
-    service = await available(context.services.find(IMPORTS)).get()
+async def cancel_import(
+    context: NodeContext[WithImports], request: CancelImportRequest
+) -> ImportReport:
+    service = await available(context.services.imports).get()
     return _import_json(service, await service.cancel(request["id"]))
 
 
@@ -255,6 +268,6 @@ def _notes_json(notes: Iterable[tuple[str, str]]) -> list[ImportSettingNote]:
 
 
 @finds(ConditionKind("import_waiting", "check_import"))
-def _long_wait(context: NodeContext, is_reported: bool) -> Details:
-    if (imports := context.services.find(IMPORTS)) and imports.loaded:
+def _long_wait(context: NodeContext[WithImports], is_reported: bool) -> Details:
+    if (imports := context.services.imports) and imports.loaded:
         yield from long_outage(imports.loaded.outage(), is_reported)

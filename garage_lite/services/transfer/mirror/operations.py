@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Literal
+from dataclasses import dataclass
+from typing import Any, Literal
 from urllib.parse import unquote
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
+from garage_lite.context.services import NodeServices
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.ids import BucketId
@@ -24,7 +25,12 @@ lazy from garage_lite.services.transfer.mirror.record import Run, Settings
 lazy from garage_lite.services.transfer.mirror.service import Mirror, Mirrors
 lazy from garage_lite.web.admin.api import mirrors as api
 
-MIRRORS: Final[ServiceKey[Lazy[Mirrors]]] = ServiceKey()
+
+@dataclass
+class WithMirrors(NodeServices):
+    """The services of a node that can mirror buckets."""
+
+    mirrors: Lazy[Mirrors] | None = None
 
 
 def _given(values: dict[str, Any]) -> dict[str, Any]:
@@ -66,8 +72,8 @@ def _endpoint_options(request: api.CreateMirrorRequest | api.UpdateMirrorRequest
 
 
 @reads(ops.ListMirrors)
-async def list_mirrors(context: NodeContext, request: None) -> api.MirrorList:
-    loader = context.services.find(MIRRORS)
+async def list_mirrors(context: NodeContext[WithMirrors], request: None) -> api.MirrorList:
+    loader = context.services.mirrors
     mirrors = None if loader is None else await loader.existing()
     if mirrors is None:
         return {"mirrors": [], "damaged": []}
@@ -79,8 +85,10 @@ async def list_mirrors(context: NodeContext, request: None) -> api.MirrorList:
 
 
 @changes(ops.CreateMirror, password=False)
-async def create_mirror(context: NodeContext, request: api.CreateMirrorRequest) -> api.Mirror:
-    mirrors = await available(context.services.find(MIRRORS)).get()
+async def create_mirror(
+    context: NodeContext[WithMirrors], request: api.CreateMirrorRequest
+) -> api.Mirror:
+    mirrors = await available(context.services.mirrors).get()
     bucket_id, name = request["bucketId"].lower(), request.get("name")
     url, path = split_url(request["url"])
     options, endpoint = _options(request), _endpoint_options(request)
@@ -100,21 +108,25 @@ async def create_mirror(context: NodeContext, request: api.CreateMirrorRequest) 
 
 
 @changes(ops.UpdateMirror, password=False)
-async def update_mirror(context: NodeContext, request: api.UpdateMirrorRequest) -> api.Mirror:
-    mirrors = await available(context.services.find(MIRRORS)).get()
+async def update_mirror(
+    context: NodeContext[WithMirrors], request: api.UpdateMirrorRequest
+) -> api.Mirror:
+    mirrors = await available(context.services.mirrors).get()
     name, options, endpoint = request["name"], _options(request), _endpoint_options(request)
     return _status(context, await mirrors.update(name, options, endpoint))
 
 
 @changes(ops.StartMirror, password=False)
-async def start_mirror(context: NodeContext, request: api.MirrorName) -> api.Mirror:
-    mirrors = await available(context.services.find(MIRRORS)).get()
+async def start_mirror(context: NodeContext[WithMirrors], request: api.MirrorName) -> api.Mirror:
+    mirrors = await available(context.services.mirrors).get()
     return _status(context, mirrors.run_now(request["name"]))
 
 
 @changes(ops.DeleteMirror, password=False, refresh=False)
-async def delete_mirror(context: NodeContext, request: api.MirrorName) -> api.DeleteMirrorResponse:
-    mirrors = await available(context.services.find(MIRRORS)).get()
+async def delete_mirror(
+    context: NodeContext[WithMirrors], request: api.MirrorName
+) -> api.DeleteMirrorResponse:
+    mirrors = await available(context.services.mirrors).get()
     return {"unfinishedUploads": await mirrors.remove(request["name"])}
 
 
@@ -194,8 +206,8 @@ def _run(run: Run) -> api.MirrorReport:
 
 
 @finds(ConditionKind("mirror_behind", "check_mirror", "buckets/transfer"))
-def _behind(context: NodeContext, is_reported: bool) -> Details:
-    if (mirrors := context.services.find(MIRRORS)) and mirrors.error:
+def _behind(context: NodeContext[WithMirrors], is_reported: bool) -> Details:
+    if (mirrors := context.services.mirrors) and mirrors.error:
         yield {"targets": "*", "reason": shortened(mirrors.error, 300)}
     elif mirrors and mirrors.loaded and (behind := mirrors.loaded.behind()):
         names, reasons = zip(*behind, strict=True)

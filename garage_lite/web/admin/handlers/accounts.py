@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
 from garage_lite.core.errors import NoSuchBucket, Unavailable
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import Account, Level
@@ -44,8 +43,6 @@ lazy from garage_lite.web.admin.api.accounts import (
     UpdateAccountRequest,
 )
 
-CONSOLE_URL: Final[ServiceKey[Callable[[], str | None]]] = ServiceKey()
-"""Returns the console's address on the local network, if it has one. It may block."""
 WELCOME_PATH: Final = "/welcome"
 _FULL_ACCESS: Final = "CreateAdminToken"
 """The scope that a token needs in order to obtain an administrator's rights through an account."""
@@ -206,7 +203,7 @@ async def _grant(
 async def _with_invitation(context: NodeContext, account: Account, code: str) -> AccountInfo:
     path = f"{WELCOME_PATH}?code={code}"
     public = base = None if context.domain is None else context.domain.console_url()
-    if base is None and (find_url := context.services.find(CONSOLE_URL)) is not None:
+    if base is None and (find_url := context.services.console_url) is not None:
         base = await asyncio.to_thread(find_url)
     url = base and base.rstrip("/") + path
     shown = await account_json(context, account)

@@ -39,12 +39,12 @@ async def import_keys(context: AdminContext, request: ImportClusterKeysRequest) 
     kit, phrase = request.get("kit"), request.get("phrase")
     key_file = request.get("keyFile")
     if request.get("fromBackups"):
-        if (kit, phrase, key_file) != (None, None, None) or context.backups is None:
+        if (kit, phrase, key_file) != (None, None, None) or context.services.backups is None:
             raise bad_request("fromBackups needs a node with backups, and no other field.")
         status = await context.storage.keyring.status()
         if not (missing := frozenset(each.record.id for each in status if not each.is_here)):
             return await _listing(context)
-        secrets: Sequence[bytes] = await context.backups.cluster_keys(missing)
+        secrets: Sequence[bytes] = await context.services.backups.cluster_keys(missing)
     elif kit is not None and phrase is not None and key_file is None:
         secrets = (await context.access.tokens.hasher.run(lambda: unseal(kit, phrase))).cluster_keys
     elif key_file is not None and kit is None and phrase is None:

@@ -21,7 +21,6 @@ from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.text.coded import code_of, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import changes, reads
@@ -38,7 +37,7 @@ lazy from garage_lite.web.admin.api.disks import (
 def _files_on_card(context: NodeContext, is_reported: bool) -> Details:
     """A flashed box that was added from another one may never have its own console opened."""
     disks, in_use = context.disks, {*TAKES_WRITES, DiskState.FULL}
-    if context.services.find(SYSTEM_UPDATES) and all(d.role is not DiskRole.BACKUP for d in disks):
+    if context.services.system_updates and all(d.role is not DiskRole.BACKUP for d in disks):
         used = (d for d in disks if d.role is DiskRole.DATA and d.state in in_use)
         if any(is_card_beside_unused_disk(disks.files, d.path, d.space.device) for d in used):
             yield {}

@@ -9,7 +9,6 @@ import json
 from typing import Final
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import VOLTAGE
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.errors import NodeError
 from garage_lite.core.health.conditions import NODE_OFF, loss_condition
@@ -183,7 +182,7 @@ async def remove_lost_nodes(context: NodeContext, request: RemoveLostNodesReques
 async def acknowledge_undervoltage(
     context: NodeContext, request: None
 ) -> LocalAcknowledgeUndervoltageResponse:
-    if (voltage := context.services.find(VOLTAGE)) is None:
+    if (voltage := context.services.voltage) is None:
         raise bad_request(coded("health.no_voltage", "This node does not watch its voltage."))
     await voltage.acknowledge()
     return {}

@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import VOLTAGE
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.disk.lsm.loop_reads import retries_slow_reads
 from garage_lite.core.errors import DiskNotResponding, NodeError
@@ -99,7 +98,7 @@ async def observe(context: NodeContext, *, reads_metadata: bool = True) -> Obser
     skews = context.mesh.skews_us() if context.mesh is not None else []
     metadata = context.metadata.status()
     recovery, repair = tracker.last_recovery, replace(context.workers.resync.repair)
-    voltage = context.services.find(VOLTAGE)
+    voltage = context.services.voltage
     return Observations(
         me=context.facts.node.hex(),
         uptime_seconds=(context.clock.monotonic_us() - context.started_us) / 1e6,

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import BACKUP_SCHEDULES
 from garage_lite.core.disk.fs.mounts import storage_of
 from garage_lite.core.health import file_systems
 from garage_lite.core.health.backups import BackupSchedule
@@ -102,7 +101,7 @@ def _backups_beside_files(context: NodeContext) -> Iterator[file_systems.FileSys
     This uses the last measurements of the disks, and asks none of them.
     """
     layout = context.layout.history.current
-    backups = context.services.find(BACKUP_SCHEDULES)
+    backups = context.services.backups
     if backups is None or min(layout.copies, layout.data_copies, len(layout.roles)) > 1:
         return
     node_disks: set[str] = set()

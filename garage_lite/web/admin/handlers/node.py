@@ -73,7 +73,7 @@ async def get_node_info(context: NodeContext, request: None) -> LocalGetNodeInfo
         "connectionParameters": connection,
         "isUp": True,
         "draining": draining(context, facts.node),
-        "hasBackups": bool(context.backups and context.backups.record.destinations),
+        "hasBackups": bool((backups := context.services.backups) and backups.record.destinations),
     }
     if facts.rpc_address is not None:
         shown["addr"] = facts.rpc_address

@@ -15,7 +15,6 @@ from garage_lite.core.store.versions.scan import START
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.handlers.versioning import format_cursor, parse_cursor
-from garage_lite.web.admin.handlers.workers import LIFECYCLE
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import reads
 lazy from garage_lite.web.admin.api.bucket_settings import (
@@ -76,6 +75,6 @@ async def _run_steps(
 def _limited_to_trusted_days(context: NodeContext, time_ms: int) -> int:
     """Leave out the days that lifecycle rules do not trust yet, as after a start with a clock that
     is weeks ahead."""
-    worker = context.services.find(LIFECYCLE)
+    worker = context.services.lifecycle
     limit_ms = worker.trusted_until_ms() if worker else None
     return time_ms if limit_ms is None else min(time_ms, limit_ms)

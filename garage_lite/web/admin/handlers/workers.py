@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from garage_lite.context.node import NodeContext
-from garage_lite.context.services import ServiceKey
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
-from garage_lite.core.workers.lifecycle import LifecycleWorker
 from garage_lite.core.workers.runtime.runner import WorkerState, WorkerStatus
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import AdminError
@@ -26,18 +22,16 @@ lazy from garage_lite.web.admin.api.node import (
     WorkerStateResp,
 )
 
-LIFECYCLE: Final = ServiceKey[LifecycleWorker]()
-
 
 @finds(ConditionKind("lifecycle_paused", "check_date", "settings/system"))
 def _lifecycle_paused(context: NodeContext, is_reported: bool) -> Details:
-    if (worker := context.services.find(LIFECYCLE)) and (date := worker.held_at()):
+    if (worker := context.services.lifecycle) and (date := worker.held_at()):
         yield {"until": date}
 
 
 @finds(ConditionKind("lifecycle_restored", "check_rules", "buckets"))
 def _lifecycle_restored(context: NodeContext, is_reported: bool) -> Details:
-    if (worker := context.services.find(LIFECYCLE)) and worker.waits_after_restore():
+    if (worker := context.services.lifecycle) and worker.waits_after_restore():
         yield {}
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from garage_lite.context.services import FOLDER_JOBS
 from garage_lite.core.model.accounts import NODE_ADMIN
 from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.transfer import Reason
@@ -34,7 +33,7 @@ class Jobs:
 
     @classmethod
     async def of(cls, request: DavRequest) -> Jobs:
-        return cls(request, await available(request.node.admin.services.find(FOLDER_JOBS)).get())
+        return cls(request, await available(request.node.admin.services.folder_jobs).get())
 
     @property
     def seconds_left(self) -> float:

@@ -63,7 +63,7 @@ _LOOK_SECONDS: Final = 2.0
 
 
 def _backups(ctx: RequestContext) -> Backups:
-    backups = ctx.node.admin.backups
+    backups = ctx.node.admin.services.backups
     if backups is None:
         raise AdminError(
             "NotImplemented", coded("backup.unavailable", "Backups are not available on this box.")

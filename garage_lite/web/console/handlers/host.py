@@ -25,7 +25,6 @@ from garage_lite import __version__
 from garage_lite.console_files import SETUP_CODE_LABEL
 from garage_lite.core.limits import MIB
 from garage_lite.privileged.protocol import HOSTNAME, Refused
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
 from garage_lite.web.i18n import texts
@@ -102,7 +101,7 @@ async def report(ctx: RequestContext) -> web.StreamResponse:
         sections["Disks"] = "".join(f"{json.dumps(disk)}\n" for disk in disks)
     except AdminError as error:  # A faulty disk is when the log is needed most.
         sections["Disks"] = f"{error.message}\n"
-    if system := ctx.console.services.find(SYSTEM_UPDATES):
+    if system := ctx.console.system_updates:
         free_mib = await asyncio.to_thread(ctx.console.files.free_bytes, "/") // MIB
         sections["System disk"] = f"{free_mib} MiB free\n"
         sections["System updates"] = f"{json.dumps(await system.status(), indent=1)}\n"

@@ -31,7 +31,7 @@ async def _suggestion(ctx: RequestContext) -> dict[str, Any] | None:
         return None
     paths = await ctx.machine.settings.data_directories()
     card, card_bytes = await asyncio.to_thread(directory_on_card, ctx.console, paths)
-    backups = admin.backups
+    backups = admin.services.backups
     lacks_backup = not (backups is None or backups.refusal or backups.record.destinations)
     try:
         disks = await privileged.unused_disks() if card or lacks_backup else []

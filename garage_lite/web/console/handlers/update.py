@@ -17,17 +17,16 @@ from garage_lite.core.text.coded import coded
 from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.console.state.updates import UPDATES
 
 IDLE_SECONDS_MAX: Final = 30.0
 
 
 async def show(ctx: RequestContext) -> web.StreamResponse:
-    return as_json(await available(ctx.console.services.find(UPDATES)).status())
+    return as_json(await available(ctx.console.updates).status())
 
 
 async def upload(ctx: RequestContext) -> web.StreamResponse:
-    head = await available(ctx.console.services.find(UPDATES)).upload(partial(_read, ctx))
+    head = await available(ctx.console.updates).upload(partial(_read, ctx))
     return as_json({"version": head.manifest.version, "date": head.manifest.date})
 
 
@@ -45,7 +44,7 @@ async def install(ctx: RequestContext) -> web.StreamResponse:
     browser is not enough."""
     fields = await ctx.json()
     await require_password(ctx, str(fields.get("password", "")))
-    await available(ctx.console.services.find(UPDATES)).start_install(fields.get("version"))
+    await available(ctx.console.updates).start_install(fields.get("version"))
     return as_json({})
 
 

@@ -32,7 +32,6 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from garage_lite.context.services import FOLDER_JOBS
 from garage_lite.core.errors import DiskUnavailable, OperationAborted
 from garage_lite.core.model.confirmation import Moment
 from garage_lite.core.store.files.bin import BinSelection
@@ -73,7 +72,7 @@ _TIME_MS_MAX: Final = 10**17
 
 async def folder_jobs(ctx: RequestContext) -> FolderJobs:
     try:
-        return await available(ctx.node.admin.services.find(FOLDER_JOBS)).get()
+        return await available(ctx.node.admin.services.folder_jobs).get()
     except OSError as error:
         raise DiskUnavailable(
             coded("folder_job.unread", "The saved jobs can't be read: {why}", why=str(error))

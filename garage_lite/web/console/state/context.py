@@ -18,7 +18,6 @@ from urllib.parse import parse_qsl
 
 from aiohttp import web
 
-from garage_lite.context.services import Services
 from garage_lite.core.limits import KIB, SLOW_HASH_BYTES
 from garage_lite.core.model.accounts import NODE_ADMIN, Account
 from garage_lite.core.ports import Clock, Entropy, Files
@@ -40,6 +39,7 @@ from garage_lite.web.console.auth.second_factor import SecondFactor
 from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.state.machine import Machine, OpenedBackup
 from garage_lite.web.console.state.traffic_history import TrafficHistory
+from garage_lite.web.console.state.updates import SystemUpdateState, Updates
 from garage_lite.web.console.state.wizard_state import WizardProgress, WizardState
 from garage_lite.web.http.origin import UNIX, Environment, joined
 from garage_lite.web.i18n import console_text, request_language
@@ -148,8 +148,12 @@ class Console:
         this machine."""
         self.home_urls: Callable[[], list[str]] = list
         """Returns the addresses that a refusal suggests. It blocks."""
-        self.services = Services()
-        """The services that also work while no node runs."""
+        self.updates: Updates | None = None
+        """Installs an uploaded update, also while no node runs."""
+        self.system_updates: SystemUpdateState | None = None
+        """Only a flashed box has it."""
+        self.old_data_dates: Callable[[], list[int] | None] | None = None
+        """Only an appliance has it, for `NodeServices.old_data_dates` of each node it starts."""
         self.drive: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]] | None = None
         """Serves WebDAV. None until a drive has been used."""
         self._own_hash = PasswordHasher(MemoryBudget(SLOW_HASH_BYTES))

@@ -19,14 +19,12 @@ from aiohttp import web
 from garage_lite.core.text.passwords import LENGTH_MAX, LENGTH_MIN, password_problem
 from garage_lite.updates import key
 from garage_lite.updates.settings import MODES, UTC_OFFSETS, UpdateSettings, save_settings
-from garage_lite.web.admin.protocol.context import SYSTEM_UPDATES
 from garage_lite.web.admin.protocol.errors import available
 from garage_lite.web.admin.request_log import NOTE, WRONG_CODE
 from garage_lite.web.console.handlers.credentials import require_home
 from garage_lite.web.console.handlers.login import start_session
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route
 from garage_lite.web.console.state.page import button, document, field, pause_notice, see_other
-from garage_lite.web.console.state.updates import UPDATES
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
 from garage_lite.web.console.wizard.steps import step_indicator
 
@@ -139,12 +137,12 @@ ROUTES: Final = (
 
 
 def _finds_releases(ctx: RequestContext) -> bool:
-    return available(ctx.console.services.find(UPDATES)).finds_releases()
+    return available(ctx.console.updates).finds_releases()
 
 
 def update_question(ctx: RequestContext, chosen: str) -> str:
     if not _finds_releases(ctx):
-        return _OFFSET if ctx.console.services.find(SYSTEM_UPDATES) else ""
+        return _OFFSET if ctx.console.system_updates else ""
     options = "".join(
         f'<label class="check"><input type="radio" name="updates" value="{mode}" required'
         f"{' checked' if mode == chosen else ''}>"

@@ -197,9 +197,9 @@ async def follow(ctx: RequestContext) -> web.StreamResponse:
 def _destinations(ctx: RequestContext) -> str:
     """Return the markup that lists where the restored node makes its backups."""
     t, node, items = ctx.t, ctx.console.node, ""
-    if node is None or node.admin.backups is None:
+    if node is None or node.admin.services.backups is None:
         return ""
-    for each in node.admin.backups.record.destinations:
+    for each in node.admin.services.backups.record.destinations:
         key = "backup.in_disk_or_folder" if each.is_folder else "backup.at_server"
         if (name := each.address.removeprefix(FRIEND_PREFIX)) != each.address:
             key = "backup.at_friend"

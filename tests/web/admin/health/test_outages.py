@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from garage_lite.context.services import FOLDER_JOBS
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.health.conditions import DISK_FULL, conditions
 from garage_lite.core.health.events import HealthEvent, Transition
@@ -20,9 +19,6 @@ from garage_lite.services.alerts import service as alert_service
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.outbox import UNSENT_MAX, Outbox
-from garage_lite.services.auto_update.operations import AUTO_UPDATE
-from garage_lite.services.friends.operations import FRIENDS
-from garage_lite.services.transfer.importing.operations import IMPORTS
 from tests.core.health.services import loaded, observing
 from tests.core.tables_on_disk import TurnedClock
 from tests.outgoing.outages import BUG, FAILURES, outage
@@ -253,20 +249,20 @@ async def test_an_unexpected_error_does_not_end_the_sending(lone, monkeypatch):
 def test_a_wait_is_a_problem_after_an_hour_and_stays_one_after_a_restart(kind):
     def found(seconds, *open_keys):
         job = loaded(outage=(seconds, "No."))
-        seen = observing({IMPORTS: job}, router_port=job.loaded)
+        seen = observing(imports=job, router_port=job.loaded)
         return [each for each in conditions(seen, open_keys) if each.kind is kind]
 
     (problem,) = found(OUTAGE_SECONDS)
     assert not found(OUTAGE_SECONDS - 1) and found(0, problem.key) == [problem]
 
 
-@pytest.mark.parametrize("key", [AUTO_UPDATE, FOLDER_JOBS, FRIENDS, IMPORTS])
-async def test_a_service_that_could_not_start_is_a_problem_until_it_has(key):
+@pytest.mark.parametrize("field", ["auto_update", "folder_jobs", "friends", "imports"])
+async def test_a_service_that_could_not_start_is_a_problem_until_it_has(field):
     load = AsyncMock(side_effect=[OSError("Denied"), object()])
     service = Lazy(load, lambda: True)
     async with service.running(AsyncMock()):
-        (problem,) = conditions(observing({key: service}))
+        (problem,) = conditions(observing(**{field: service}))
         assert (problem.kind.name, problem.detail["reason"]) == ("service_not_started", "Denied")
         await service.get()
         service.loaded = None  # The stand-in has no conditions of its own.
-        assert not conditions(observing({key: service}))
+        assert not conditions(observing(**{field: service}))
