@@ -1,4 +1,4 @@
-"""Pins the internals of aiohttp 3.14 that web/http/connection.py relies on.
+"""Pins the internals of aiohttp and asyncio that web/http/connection.py relies on.
 
 If these tests fail after an upgrade, review that module before changing the pinned version.
 """
@@ -8,15 +8,26 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import inspect
+import re
 import socket
+from asyncio import selector_events, sslproto
 from typing import Any
 
+import pytest
 from aiohttp import web
-from aiohttp.base_protocol import BaseProtocol
 from aiohttp.http_parser import HttpRequestParser, RawRequestMessage
-from aiohttp.streams import EMPTY_PAYLOAD
+from aiohttp.streams import EMPTY_PAYLOAD, StreamReader
 from aiohttp.web_protocol import RequestHandler
 
+from garage_lite.web.http import connection as http_connection
+from garage_lite.web.http import limits
+
+HANDLER_NAMES = """
+    _buffer_paused _close _current_request _force_close _keepalive_handle _keepalive_timeout
+    _lingering_time _loop _manager _max_msg_queue_size _messages _msg_queue_resume_size
+    _next_keepalive_close_time _parser _pause_transport_reading _process_keepalive _reading_paused
+    _request_count _upgraded _waiter
+"""
 GET = b"GET /a%2F..//b?c HTTP/1.1\r\nHost: h\r\nX: \xff\r\n\r\n"
 
 
@@ -118,15 +129,46 @@ async def test_a_connection_has_its_own_size_of_receives() -> None:
         assert [await received.get(), await received.get()] == [b"abc", b"d"]
 
 
-def test_names_that_are_used_are_there() -> None:
-    slots = {name for kind in (RequestHandler, BaseProtocol) for name in kind.__slots__}
-    used = "_waiter _messages _parser _manager _upgraded _close _force_close _keepalive_handle"
-    assert set(used.split()) <= slots
-    assert {"_current_request", "_reading_paused", "_buffer_paused", "_lingering_time"} <= slots
-    assert callable(BaseProtocol._pause_transport_reading)
-    assert {"_keepalive_timeout", "_next_keepalive_close_time", "_loop"} <= slots
-    assert hasattr(HttpRequestParser, "message_consumed")
-    for name in ("_process_keepalive", "force_close", "handle_error", "shutdown"):
+def test_the_private_names_in_use_are_those_listed() -> None:
+    """A name that aiohttp drops is missing here, and so is found even if it is only assigned."""
+    for module, listed in ((http_connection, HANDLER_NAMES.split()), (limits, [])):
+        used = re.findall(r"(?:self|super\(\))\.(_[a-z]\w*)", inspect.getsource(module))
+        assert {name for name in used if hasattr(RequestHandler, name)} == set(listed)
+
+
+@pytest.mark.parametrize(
+    ("method", "parameters"),
+    [
+        (RequestHandler._pause_transport_reading, ""),
+        (RequestHandler._process_keepalive, ""),
+        (RequestHandler.resume_reading, "resume_parser"),
+        (HttpRequestParser.message_consumed, ""),
+        # HttpExchange stands in for BaseRequest, and its constructor for _make_request.
+        (web.BaseRequest._cancel, "exc"),
+        (web.BaseRequest._finish, ""),
+        (web.Server._make_request, "message payload protocol writer task"),
+    ],
+)
+def test_signatures(method: Any, parameters: str) -> None:
+    assert not inspect.iscoroutinefunction(method)
+    assert list(inspect.signature(method).parameters) == ["self", *parameters.split()]
+
+
+@pytest.mark.parametrize(
+    ("kind", "names"),
+    [
+        (StreamReader, "_high_water _waiter"),
+        (selector_events._SelectorSocketTransport, "_read_ready_cb"),
+        (sslproto._SSLProtocolTransport, "_ssl_protocol"),
+        (sslproto.SSLProtocol, "_app_reading_paused _incoming _ssl_buffer_view _sslobj _state"),
+    ],
+)
+def test_attributes_of_streams_and_transports(kind: type, names: str) -> None:
+    assert set(names.split()) <= set(kind.__static_attributes__)
+
+
+def test_an_idle_connection_takes_its_requests_from_the_queue() -> None:
+    for name in ("force_close", "handle_error", "shutdown"):
         assert callable(getattr(RequestHandler, name))
     loop_source = inspect.getsource(RequestHandler.start)
     assert "await self._waiter" in loop_source

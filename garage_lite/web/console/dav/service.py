@@ -32,11 +32,10 @@ from garage_lite.web.console.dav.target import Target
 from garage_lite.web.console.objects.download import SANDBOX
 from garage_lite.web.console.state.context import HEADERS, Console
 from garage_lite.web.http.discard import discard_body
-from garage_lite.web.http.fallback import exchange_of
 from garage_lite.web.http.limits import BoundedConnection
 from garage_lite.web.http.middleware import check_coding
 from garage_lite.web.http.origin import Environment, joined
-from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE, NOBODY, HttpExchange
+from garage_lite.web.http.request import BROKEN_OFF, CLIENT_GONE, NOBODY, HttpExchange, exchange_of
 from garage_lite.web.http.response import HttpResponse, send
 from garage_lite.web.s3.protocol.errors import S3Error
 from garage_lite.web.s3.protocol.headers import http_date
