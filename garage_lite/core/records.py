@@ -25,7 +25,7 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from functools import cache
 from types import NoneType, UnionType
-from typing import Any, Final, NamedTuple, Union, get_args, get_origin, get_type_hints
+from typing import Any, Final, NamedTuple, get_args, get_origin, get_type_hints
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.migrations.messages import CODES_MEMBER, json_members
@@ -150,7 +150,7 @@ def _layout(kind: Any) -> tuple[list[_Field], _Options]:
 
 def _plain(hint: Any) -> Any:
     """Return the type without `| None`, and without the name that `NewType` gave it."""
-    if get_origin(hint) in (Union, UnionType):
+    if get_origin(hint) is UnionType:
         kinds = [each for each in get_args(hint) if each is not NoneType]
         hint = kinds[0] if len(kinds) == 1 else Any
     return getattr(hint, "__supertype__", hint)
@@ -179,7 +179,7 @@ def _pack(hint: Any, value: Any) -> Any:
 
 
 def _unpack(hint: Any, data: Any, is_checked: bool) -> Any:
-    if data is None and get_origin(hint) in (Union, UnionType):
+    if data is None and get_origin(hint) is UnionType:
         return None
     hint = _plain(hint)
     if _is_record(hint):

@@ -91,9 +91,8 @@ async def gather_or_cancel(work: Iterable[Coroutine[Any, Any, Any]]) -> tuple[An
     """Run all coroutines concurrently and return their results. On the first error, cancel the
     others and raise it.
 
-    This does not use TaskGroup. Before Python 3.13, a failed TaskGroup leaves a pending
-    cancellation on the waiting task, and the next timeout in that task cancels the task instead of
-    the wait.
+    A TaskGroup would not do: if it fails in a task that has been cancelled, it cancels that task
+    again, which would interrupt the caller's cleanup.
     """
     tasks = [asyncio.create_task(one) for one in work]
     if not tasks:

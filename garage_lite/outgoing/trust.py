@@ -26,7 +26,7 @@ class Trust:
 
     def __init__(self, pem: str) -> None:
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        # `create_default_context` of Python 3.13 rejects a CA that lacks the keyUsage extension.
+        # `create_default_context` rejects a CA that lacks the keyUsage extension.
         # `openssl req -x509` makes such a CA, older MicroK8s and EKS clusters have one, and curl
         # and kubectl accept it. Like curl, this also accepts an intermediate CA as the anchor.
         self.context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

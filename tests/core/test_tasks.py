@@ -84,6 +84,23 @@ async def test_the_first_error_cancels_the_other_steps():
     assert ended == ["other"]
 
 
+async def test_a_failed_step_does_not_interrupt_the_cleanup_of_a_cancelled_task():
+    ended = []
+
+    async def work():
+        try:
+            await asyncio.Event().wait()
+        finally:
+            with pytest.raises(KeyError):
+                await gather_or_cancel([fail()])
+            await asyncio.sleep(0)
+            ended.append("cleanup")
+
+    async with in_background(work()):
+        await asyncio.sleep(0)
+    assert ended == ["cleanup"]
+
+
 async def test_waiting_for_an_event_says_whether_it_came():
     event = asyncio.Event()
     assert not await wait_for_event(event, 0)

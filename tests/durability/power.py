@@ -9,7 +9,6 @@ inherit the mount and keep the disk in its old state.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import fcntl
 import os
 import signal
@@ -25,7 +24,6 @@ from tests.support.requirements import require_root, unavailable
 
 SHUTDOWN: Final = 0x8004587D
 WITHOUT_FLUSH: Final = struct.pack("I", 2)
-CLONE_NEWNS: Final = 0x20000
 
 
 class Disk:
@@ -57,25 +55,16 @@ class Disk:
 
 @contextlib.contextmanager
 def own_mounts() -> Iterator[None]:
-    """Give this thread and its children a private mount namespace.
-
-    Uses ctypes, because `os.unshare` and `os.setns` require Python 3.12.
-    """
-    system = ctypes.CDLL(None, use_errno=True)
-
-    def call(done: int) -> None:
-        if done:
-            raise OSError(ctypes.get_errno(), "the mounts can't be separated")
-
+    """Give this thread and its children a private mount namespace."""
     folder = Path.cwd()
     before = os.open("/proc/thread-self/ns/mnt", os.O_RDONLY)
     try:
-        call(system.unshare(CLONE_NEWNS))
+        os.unshare(os.CLONE_NEWNS)
         subprocess.run(["mount", "--make-rprivate", "/"], check=True)
         try:
             yield
         finally:
-            call(system.setns(before, CLONE_NEWNS))
+            os.setns(before, os.CLONE_NEWNS)
             os.chdir(folder)
     finally:
         os.close(before)

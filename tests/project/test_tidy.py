@@ -198,8 +198,7 @@ class Module(NamedTuple):
 def without_garbage_collection() -> Iterator[None]:
     """Keep the cycle collector away from the syntax trees, and free them after the last test.
 
-    Traversing a million nodes again and again costs more than parsing them. Python 3.11 also fails
-    if an earlier test's garbage is finalized during a parse (gh-106905).
+    Traversing a million nodes again and again costs more than parsing them.
     """
     gc.disable()
     yield

@@ -51,14 +51,8 @@ def pack(directory, names, target):
             archive.add(directory / name, name, filter=without_owner)
 
 
-def extract(archive, directory):
-    """Extract an open tar file."""
-    archive.extraction_filter = getattr(tarfile, "data_filter", None)  # new in Python 3.11.4
-    archive.extractall(directory)
-
-
 def unpack(release, name, directory):
     """Extract the archive `name` of a release, and return its manifest."""
     with tarfile.open(PINNED / release / f"{name}.tar.xz") as archive:
-        extract(archive, directory)
+        archive.extractall(directory)
     return manifest_of(release, name)

@@ -8,7 +8,7 @@ import tarfile
 
 import pytest
 
-from tests.release.archives import PREVIOUS_RELEASE, extract
+from tests.release.archives import PREVIOUS_RELEASE
 from tests.release.nodes import ROOT
 from tests.support.requirements import require_programs, unavailable
 
@@ -22,7 +22,7 @@ def extract_release(commit, directory, paths=("garage_lite",)):
         unavailable(f"commit {commit} is not available; use a full clone: {found.stderr.decode()}")
     data = subprocess.check_output([*git, "archive", commit, *paths])
     with tarfile.open(fileobj=io.BytesIO(data)) as archive:
-        extract(archive, directory / commit)
+        archive.extractall(directory / commit)
     return directory / commit
 
 

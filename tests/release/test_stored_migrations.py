@@ -22,7 +22,6 @@ from tests.release.archives import (
     BACKUP_FOLDER,
     FORMAT_1_RELEASE,
     PINNED,
-    extract,
     manifest_of,
     releases_with,
 )
@@ -42,7 +41,7 @@ def unpacked(tmp_path):
     def unpack_folder(release, name, folder):
         with tarfile.open(PINNED / release / f"{name}.tar.xz") as archive:
             archive.members = [each for each in archive if each.name.startswith(folder)]
-            extract(archive, tmp_path)
+            archive.extractall(tmp_path)
         before.update(contents(tmp_path))
         return tmp_path / folder
 

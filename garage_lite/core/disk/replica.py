@@ -41,9 +41,6 @@ Guard = Callable[[], None]
 Listener = Callable[[bytes, bytes | None], None]
 
 _OBJECT: Final = int(Table.OBJECT)
-_NONE: Final = Reserve.NONE
-_DELETION: Final = Reserve.DELETION
-_CONTROL: Final = Reserve.CONTROL
 _DELETED_TABLES: Final = frozenset({Table.OBJECT, Table.K2V_ITEM})
 """Tables in which a deletion can free much metadata."""
 _NOTIFIED_TABLES: Final = frozenset(
@@ -167,11 +164,11 @@ class Replica:
             space.deleted_count += _count_deleted(changes, rows, deletes_only or over_limit)
         rows += self.file_indexes.derive(rows)
         if control:
-            reserve = _CONTROL
+            reserve = Reserve.CONTROL
         elif deletes_only:
-            reserve = _DELETION
+            reserve = Reserve.DELETION
         else:
-            reserve = _NONE
+            reserve = Reserve.NONE
         try:
             written: Awaitable[object] = self._commit(changes, rows, reserve, over_limit)
             if is_low and single_node:
@@ -218,7 +215,7 @@ class Replica:
         try:
             rows = plan_changes(changes, self.latest, now_ms, single_node=True, is_low=True)
             rows += self.file_indexes.derive(rows)
-            return [self._commit(changes, rows, _DELETION, False)]
+            return [self._commit(changes, rows, Reserve.DELETION, False)]
         except NodeError:
             return []
 
@@ -234,7 +231,7 @@ class Replica:
         Replicas cannot tell its change from one by the owner, and let both use the owner's reserve.
         """
         try:
-            self.store.admit(size, Reserve.ALLOWANCE if size else _DELETION)
+            self.store.admit(size, Reserve.ALLOWANCE if size else Reserve.DELETION)
         except DiskFull as error:
             raise self._disk_error() from error
 
@@ -263,11 +260,11 @@ class Replica:
         except DiskFull:
             # Most writers cannot know what their rows do on this replica.
             if is_control(change.key for change in changes):
-                reserve = _CONTROL
+                reserve = Reserve.CONTROL
             elif reserve:
                 raise
             elif is_deletion(rows, self.latest.get):
-                reserve = _DELETION
+                reserve = Reserve.DELETION
             elif is_needed:
                 reserve = Reserve.ALLOWANCE
             else:
@@ -281,7 +278,7 @@ class Replica:
         Raises the same errors as `apply`.
         """
         if self.store.busy:
-            await self.store.commit((), reserve=_DELETION)
+            await self.store.commit((), reserve=Reserve.DELETION)
 
     def _notify(
         self, rows: Sequence[tuple[bytes, bytes | None]], queued: Sequence[CountChange]

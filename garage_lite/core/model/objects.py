@@ -96,10 +96,6 @@ class VersionKind(IntEnum):
     """The version's part lists give the data id of each part."""
 
 
-_DELETE_MARKER: Final = VersionKind.DELETE_MARKER
-"""Python 3.11 looks up a member of an enum ten times slower than a global."""
-
-
 class Supersedes(IntEnum):
     NONE = 0
     NULL = 1
@@ -265,7 +261,7 @@ class ObjectVersion(NamedTuple):
 
     @property
     def has_data(self) -> bool:
-        return self.kind is not _DELETE_MARKER
+        return self.kind is not VersionKind.DELETE_MARKER
 
     @property
     def is_tombstone(self) -> bool:

@@ -63,17 +63,6 @@ from garage_lite.core.table.triggers import mark_data_done, mark_upload_complete
 from garage_lite.core.table.version_history import VersionHistory
 from garage_lite.core.table.write_batch import WriteBatch
 
-# Up to Python 3.11, looking up an enum member on its class costs as much as a function call.
-_OBJECT: Final = Table.OBJECT
-_BLOCK_LOCATION: Final = Table.BLOCK_LOCATION
-_PAGE: Final = Table.PAGE
-_PENDING: Final = Table.PENDING
-_BLOCK_REF: Final = Table.BLOCK_REF
-_BLOCKS: Final = VersionKind.BLOCKS
-_MARKER: Final = VersionKind.DELETE_MARKER
-_INLINE: Final = VersionKind.INLINE
-_ALL: Final = Supersedes.ALL
-_NONE: Final = Supersedes.NONE
 _TRIGGERS: Final = {table: spec.trigger for table, spec in SPECS.items()}
 
 
@@ -109,14 +98,14 @@ def plan_changes(
         if not (single_node or decided) and _is_fenced(batch, change):
             continue
         table = key[TABLE_AT]
-        old = _old_object(batch, objects, key) if table == _OBJECT else batch.get(key)
+        old = _old_object(batch, objects, key) if table == Table.OBJECT else batch.get(key)
         new = None if isinstance(change, Removal) else merge_rows(key, old, change.value)
-        if table == _OBJECT and old and new and may_have_thumbnail(old):
+        if table == Table.OBJECT and old and new and may_have_thumbnail(old):
             _drop_replaced_thumbnail(batch, change, old, new)
         if new != old:
             before.setdefault(key, old)
             batch.put(key, new, SUFFIX_BYTES.get(table, 0))
-        elif new is not None and table == _OBJECT:
+        elif new is not None and table == Table.OBJECT:
             repeated.append(key)
     for key in repeated:
         _object_repeated(batch, key)
@@ -133,7 +122,7 @@ def _set_counters(batch: WriteBatch) -> None:
 
 
 def _set_local(batch: WriteBatch, key: bytes, value: bytes | None) -> None:
-    if key[TABLE_AT] == _BLOCK_LOCATION:
+    if key[TABLE_AT] == Table.BLOCK_LOCATION:
         batch.rows.update(location_rows(key, value, batch.get))
     batch.rows[key] = value
 
@@ -446,7 +435,7 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
         if key[TABLE_AT] >= FIRST_LOCAL_TABLE:
             _set_local(batch, key, value or None)
             continue
-        if key[TABLE_AT] != _OBJECT:
+        if key[TABLE_AT] != Table.OBJECT:
             if not _try_new_data_row(batch, key, value):
                 return False
             continue
@@ -459,15 +448,15 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
         batch.rows[key] = value
         kind, size, supersedes = decode_summary(value)
         added_bytes += size
-        if kind is _INLINE:
+        if kind is VersionKind.INLINE:
             added_objects += 1
             expected_inline_key = inline_row(bucket, timestamp_of(key).id)
-        elif kind is _BLOCKS:
+        elif kind is VersionKind.BLOCKS:
             added_objects += 1
             with_blocks.append(key)
-        elif kind is not _MARKER:
+        elif kind is not VersionKind.DELETE_MARKER:
             return False  # It has parts, is removed, replaces another or was decided by Paxos.
-        elif supersedes is _ALL:
+        elif supersedes is Supersedes.ALL:
             batch.queue_tombstone(key)
 
         if stored := batch.view.with_prefix(prefix, 2):
@@ -477,7 +466,7 @@ def try_fast_path(batch: WriteBatch, changes: Sequence[Change]) -> bool:
             batch.drop_data(bucket, old.kind, old.key)
             batch.rows[old.key] = None
             added_bytes -= old.size
-            if old.kind is not _MARKER:
+            if old.kind is not VersionKind.DELETE_MARKER:
                 added_objects -= 1
 
     for key in with_blocks:
@@ -506,11 +495,11 @@ def _superseded_version(
 
     `stored` has the object's first one or two rows. None leaves the decision to the full path.
     """
-    if new_kind is _BLOCKS and not single_node:
+    if new_kind is VersionKind.BLOCKS and not single_node:
         return None  # The new version may still be aborted, and then supersedes nothing.
     old_key, old_value = stored[0]
     old_kind, old_size, old_supersedes = decode_summary(old_value)
-    if len(stored) > 1 or supersedes is not _ALL:
+    if len(stored) > 1 or supersedes is not Supersedes.ALL:
         return None
     if old_kind is None:
         return None  # It is removed, replaces another or was decided by Paxos.
@@ -518,7 +507,7 @@ def _superseded_version(
     shares_data = old_key[TRAILING_ID] == new_key[TRAILING_ID]
     if not is_older or shares_data:
         return None
-    if old_supersedes is _NONE:
+    if old_supersedes is Supersedes.NONE:
         return None  # A version that supersedes nothing has a version id, and stays.
     if may_have_thumbnail(old_value):
         return None  # Only the full path deletes thumbnails.
@@ -538,14 +527,14 @@ def _count_objects(batch: WriteBatch, bucket: BucketId, objects: int, total_byte
 def _try_new_data_row(batch: WriteBatch, key: bytes, value: bytes) -> bool:
     """Add a new page, block reference or pending row of data that is being written."""
     table = key[TABLE_AT]
-    if table == _BLOCK_REF:
+    if table == Table.BLOCK_REF:
         is_plain = not BlockRef.decode(value).deleted
-    elif table == _PAGE:
+    elif table == Table.PAGE:
         is_plain = bool(value) and (
             batch.single_node
             or _is_writing(batch.get(pending_row(rowkeys.bucket_of(key), rowkeys.data_id_of(key))))
         )
-    elif is_plain := table == _PENDING and _is_writing(value):
+    elif is_plain := table == Table.PENDING and _is_writing(value):
         batch.count(rowkeys.bucket_of(key), Counters(pending=1))
     if not is_plain or batch.get(key) is not None:
         return False

@@ -64,8 +64,6 @@ _USAGE: Final = Struct(">8q")
 _NUMBER_END: Final = 9
 """Where the date or the size ends in a rank."""
 _LARGEST: Final = (1 << 63) - 1
-_MARKER: Final = VersionKind.DELETE_MARKER
-_ALL: Final = Supersedes.ALL
 
 Row = tuple[bytes, bytes]
 
@@ -166,9 +164,9 @@ def indexed(base: bytes, name: bytes, rows: Iterable[Row]) -> Indexed:
         version = ObjectVersion.decode(timestamp_of(key), value)
         if not newer.admit(version):
             continue
-        if version.kind is not _MARKER:
+        if version.kind is not VersionKind.DELETE_MARKER:
             head, versions, size = head or version, versions + 1, size + version.size
-        elif version.supersedes is not _ALL:
+        elif version.supersedes is not Supersedes.ALL:
             marker, markers = marker if head else version, markers + 1
     if head is None:
         return Indexed((0, 0, 0, 0, 0, markers, 0, 0), None, None)

@@ -129,9 +129,9 @@ def json_problem(error: Exception) -> str:
         error = remaining  # The first error may be one that `repair_json` would have repaired.
     except ValueError, RecursionError:
         pass
-    before, after = error.doc[: error.pos], error.doc[error.pos :]
+    after = error.doc[error.pos :]
     cause = error.msg.removesuffix(" at")
-    if "trailing comma" in cause or (before.rstrip()[-1:] == "," and after[:1] in ("]", "}")):
+    if "trailing comma" in cause:
         cause = "Trailing comma before the closing bracket"
     elif after.startswith(("//", "/*", "#")):
         cause = "Comments are not allowed"

@@ -75,8 +75,6 @@ class ChunkKind(IntEnum):
     NARROW = 9
 
 
-PART, LAST, DATA = ChunkKind.PART, ChunkKind.LAST, ChunkKind.DATA
-"""Aliases for the hot path, because enum member lookup is slow in Python 3.11."""
 WINDOWS: Final = {ChunkKind.OPEN: WINDOW_BYTES, ChunkKind.NARROW: NARROW_WINDOW_BYTES}
 """The window size for each kind of message that is followed by a stream."""
 _MESSAGE: Final = (ChunkKind.PART, ChunkKind.LAST, *WINDOWS)
@@ -233,7 +231,9 @@ class Demultiplexer:
                 raise WireDamaged
             piece = view[at : at + length]
             # A buffered view keeps its whole frame alive, so small payloads are copied.
-            payload = piece if chunk_kind is DATA and 2 * length >= end else piece.tobytes()
+            payload = (
+                piece if chunk_kind is ChunkKind.DATA and 2 * length >= end else piece.tobytes()
+            )
             event = self._on_chunk(call, chunk_kind, payload)
             at += length
             if event is not None:
@@ -247,7 +247,7 @@ class Demultiplexer:
                 return None
             incoming = self._admit(call)
         if (
-            kind is LAST
+            kind is ChunkKind.LAST
             and incoming.half is _IN_MESSAGE
             and not (incoming.parts or incoming.dropped)
         ):
@@ -264,7 +264,7 @@ class Demultiplexer:
             if half is not ReceiveState.MESSAGE:
                 self.close(call)
             return None
-        if kind is DATA:
+        if kind is ChunkKind.DATA:
             incoming.window -= len(payload)
             if incoming.window < 0:
                 raise WireDamaged
@@ -304,10 +304,10 @@ class Demultiplexer:
         incoming.size += len(payload)
         incoming.reserved = window
         incoming.window = window or incoming.window
-        if kind is not PART and not incoming.parts:
+        if kind is not ChunkKind.PART and not incoming.parts:
             return MuxEvent(call, kind, payload)
         incoming.parts.append(payload)
-        if kind is PART:
+        if kind is ChunkKind.PART:
             return None
         message = b"".join(incoming.parts)
         incoming.parts.clear()
@@ -318,9 +318,9 @@ class Demultiplexer:
         incoming.size = 0
         incoming.parts.clear()
         incoming.dropped = True
-        if kind is not PART:
+        if kind is not ChunkKind.PART:
             self.close(call)
-        return MuxEvent(call, PART)
+        return MuxEvent(call, ChunkKind.PART)
 
 
 def chunk(call: int, kind: ChunkKind, payload: Buffer = b"") -> bytes:

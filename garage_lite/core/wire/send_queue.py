@@ -17,7 +17,6 @@ from garage_lite.core.wire.frames import BODY_BYTES_MAX
 from garage_lite.core.wire.mux import (
     CHUNK,
     CHUNK_BYTES_MAX,
-    LAST,
     MESSAGE_BYTES_MAX,
     STREAM_KINDS,
     WINDOWS,
@@ -193,7 +192,7 @@ class SendQueue:
                 queue = ready.popleft()
                 if isinstance(queue, int):
                     if (message := self._short.pop(queue, None)) is not None:
-                        parts += (CHUNK.pack(queue, LAST, len(message)), message)
+                        parts += (CHUNK.pack(queue, ChunkKind.LAST, len(message)), message)
                         room -= CHUNK.size + len(message)
                         self.queued_bytes -= len(message)
                     continue

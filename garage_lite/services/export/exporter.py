@@ -80,7 +80,7 @@ async def in_thread[T](function: Callable[..., T], *arguments: Any) -> T:
     """Run a blocking function. A cancelled caller waits for it, so that its files stay open."""
     future = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
     try:
-        # With `shield`, Python 3.14 would log the error of a call whose caller was cancelled.
+        # `shield` would log the error of a call whose caller was cancelled.
         await asyncio.wait([future])
     except asyncio.CancelledError:
         await asyncio.gather(future, return_exceptions=True)

@@ -9,26 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import re
-import sys
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field
-from functools import partial
 from http import HTTPStatus
 from operator import itemgetter
 from typing import Final, Protocol
 
 from garage_lite.core.errors import InvariantBroken
-from garage_lite.core.ports import Buffer
-from garage_lite.core.store.objects.reader import PIECE_BYTES, ByteStream, ObjectStream
+from garage_lite.core.store.objects.reader import ByteStream
 
 STALL_SECONDS_MAX: Final = 300
 """A client that reads nothing from a full write buffer for this long is disconnected."""
 _JOIN_BYTES_MAX: Final = 65_536
 """Up to this size, copying the body is cheaper than a second write."""
-_TRANSPORTS_COPY: Final = sys.version_info < (3, 12)
-"""Whether asyncio copies what it can't send at once. Later versions keep a reference instead, so a
-view would keep its whole block in memory for a slow client."""
 _NO_BODY: Final = frozenset([204, 304])
 _STATUS_LINES: Final = {
     status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n" for status in HTTPStatus
@@ -142,12 +136,7 @@ async def _send_stream(
     try:
         transport.write(head)
         async with aclosing(reply.stream) as stream:
-            read: Callable[[], Awaitable[Buffer | None]] = partial(anext, stream, None)
-            if _TRANSPORTS_COPY and isinstance(stream, ObjectStream):
-                # OpenSSL's output buffer grows to the largest write, and does not shrink.
-                is_plain = transport is connection.raw_transport
-                read = partial(stream.borrow, 2 * PIECE_BYTES if is_plain else PIECE_BYTES)
-            while (chunk := await read()) is not None:
+            async for chunk in stream:
                 transport.write(chunk)
                 sent += len(chunk)
                 del chunk  # The transport has what is unsent, and the client may take long.

@@ -112,10 +112,6 @@ HANDLERS: Final[dict[str, Handler]] = {
 }
 
 _EXPECTED_OWNER: Final = "x-amz-expected-bucket-owner"
-_WRITE: Final = RequiredPermission.WRITE
-_CREATE_BUCKET: Final = RequiredPermission.CREATE_BUCKET
-_SERVICE: Final = Scope.SERVICE
-"""Python 3.11 looks up a member of an enum ten times slower than a global."""
 _WITH_BODY: Final = frozenset(["PUT", "POST"])
 _CHANGES_SETTINGS: Final = frozenset(["PUT", "DELETE"])
 _BUCKET_ROW_BYTES: Final = 512
@@ -193,7 +189,7 @@ async def _dispatch(
     handler = HANDLERS.get(operation.name)
     if handler is None:
         raise operation_error(operation.name)
-    if operation.permission is _WRITE:
+    if operation.permission is RequiredPermission.WRITE:
         settings.record_origin(request)
     if request.method in _CHANGES_SETTINGS and request.scope is Scope.BUCKET:
         context.buckets.admit_setting(_setting_bytes(request))
@@ -308,11 +304,11 @@ def verify_signature(
 def authorize(context: S3Context, request: S3Request) -> None:
     """Authorize the request, and set `bucket` and `access`. Raises NoSuchBucket or AccessDenied."""
     right = request.operation.permission
-    if request.scope is _SERVICE:
+    if request.scope is Scope.SERVICE:
         if right is not RequiredPermission.NONE:
             raise AccessDenied
         return
-    if right is _CREATE_BUCKET:
+    if right is RequiredPermission.CREATE_BUCKET:
         return  # The handler decides, and reports an existing bucket to a key that may use it
     assert request.bucket_name is not None
     key_id = request.verified.key.id
@@ -323,7 +319,7 @@ def authorize(context: S3Context, request: S3Request) -> None:
     # Without a policy, the permission includes all that a read and most writes imply.
     implies_more = (
         not request.is_ordinary
-        and right is _WRITE
+        and right is RequiredPermission.WRITE
         and (request.form is not None or not BEYOND_WRITE.isdisjoint(request.headers))
     )
     has_policy = bucket.policy.value is not None

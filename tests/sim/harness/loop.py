@@ -137,19 +137,6 @@ def _deliver(future: asyncio.Future[Any], result: Any, error: Exception | None) 
         future.set_exception(error)
 
 
-@contextlib.contextmanager
-def _cheap_lookup_of(loop: SimLoop) -> Iterator[None]:
-    """Make asyncio find the running loop without the system call that Python 3.11 makes."""
-    events, lookup = asyncio.events, itertools.repeat(loop).__next__
-    public, private = events.get_running_loop, events._get_running_loop
-    asyncio.get_running_loop = events.get_running_loop = events._get_running_loop = lookup
-    try:
-        yield
-    finally:
-        asyncio.get_running_loop = events.get_running_loop = public
-        events._get_running_loop = private
-
-
 class SimLoop(asyncio.BaseEventLoop):
     """The event loop described in the module docstring. `time()` is in virtual seconds from 0."""
 
@@ -301,10 +288,6 @@ class SimLoop(asyncio.BaseEventLoop):
             self.create_task(agen.aclose())
 
     def _run_once(self) -> None:
-        with _cheap_lookup_of(self):
-            self._run_turns()
-
-    def _run_turns(self) -> None:
         """Run turns until the loop is stopped. A turn runs all that is due, in a random order."""
         timers, soon, halted = self._timers, self._soon, self.halted
         draw = self.random.random

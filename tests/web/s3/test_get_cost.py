@@ -1,4 +1,4 @@
-"""Bounds on the work of a single node's GET, and tests of the caches that it uses.
+"""Bounds on the work of a single node's GET and PUT, and tests of the caches that a GET uses.
 
 Function calls are counted because they do not depend on the machine. A call costs about 1 % of a
 small GET, so a feature that is off should add none.
@@ -10,7 +10,6 @@ import asyncio
 import os
 import ssl
 import sys
-from asyncio.selector_events import _SelectorSocketTransport
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,10 +20,8 @@ import garage_lite
 from garage_lite.core.disk.block.blocking_io import BlockIo
 from garage_lite.core.limits import MEMORY_BODY_BUFFERS, MEMORY_SMALL_BLOCKS, MIB
 from garage_lite.core.lsm.cache import ByteCache
-from garage_lite.core.store.objects import reader
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.objects.writer import StoreOptions
-from garage_lite.web.http import response
 from garage_lite.web.http.tls import Certificate
 from garage_lite.web.s3.service import S3Service
 from tests.support.sigv4 import UNSIGNED
@@ -78,9 +75,19 @@ async def test_the_calls_of_a_small_get_are_bounded(w, size, calls_max):
     assert least.total() <= calls_max, least
 
 
+async def test_the_calls_of_a_small_put_are_bounded(w):
+    runs = []
+    for number in range(4):
+        with counted_calls() as calls:
+            assert (await w.call("PUT", f"/bucket/{number}", body=os.urandom(1024))).status == 200
+        runs.append(calls)
+    least = min(runs, key=Counter.total)
+    assert least["put_object"] == 1
+    assert least.total() <= 228, least
+
+
 @pytest.mark.tier("medium")
-async def test_the_calls_and_thread_jobs_of_a_large_get_are_bounded(w, monkeypatch):
-    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 3600)
+async def test_the_calls_and_thread_jobs_of_a_large_get_are_bounded(w):
     counts = []
     for mebibytes in (10, 18):
         content = os.urandom(mebibytes * MIB)
@@ -96,26 +103,6 @@ async def test_the_calls_and_thread_jobs_of_a_large_get_are_bounded(w, monkeypat
 
 
 @pytest.mark.tier("medium")
-async def test_a_large_get_writes_its_blocks_without_copying_them(w, monkeypatch):
-    monkeypatch.setattr(response, "_TRANSPORTS_COPY", True)
-    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 3600)
-    content, written = os.urandom(10 * MIB), []
-    await w.call("PUT", "/bucket/key", body=content, unsigned=True)
-    write = _SelectorSocketTransport.write
-
-    def record(transport, data):
-        written.append((type(data), len(data)))
-        write(transport, data)
-
-    monkeypatch.setattr(_SelectorSocketTransport, "write", record)
-    assert (await w.call("GET", "/bucket/key")).body == content
-    _request, _head, first, *rest = written
-    assert first == (bytes, reader.PIECE_BYTES)
-    assert {kind for kind, _ in rest} == {memoryview}
-    assert rest[-12:] == [(memoryview, MIB // 2)] * 12
-
-
-@pytest.mark.tier("medium")
 @pytest.mark.parametrize("secure", [False, True])
 async def test_a_client_that_stops_reading_keeps_no_block(w, monkeypatch, tmp_path, secure):
     held, read = set(), BlockIo.read
@@ -128,7 +115,6 @@ async def test_a_client_that_stops_reading_keeps_no_block(w, monkeypatch, tmp_pa
         held.add(id(block := Block(read(io, copy))))
         return block
 
-    monkeypatch.setattr(reader, "_KEEPING_UP_SECONDS", 3600)
     content, taken = os.urandom(24 * MIB), 6 * MIB
     await w.call("PUT", "/bucket/key", body=content, unsigned=True)
     monkeypatch.setattr(BlockIo, "read", tracked)

@@ -39,7 +39,6 @@ from garage_lite.core.wire.handshake import SEED_BYTES
 from garage_lite.core.wire.mux import (
     BUSY,
     CALLS_MAX,
-    LAST,
     WINDOW_BYTES,
     WINDOWS,
     ChunkKind,
@@ -431,8 +430,8 @@ class Session:
         call = self._calls.get(event.call)
         if call is None or call.answer is None:
             return
-        if event.kind is LAST or event.kind in WINDOWS:
-            if event.kind is not LAST:
+        if event.kind is ChunkKind.LAST or event.kind in WINDOWS:
+            if event.kind is not ChunkKind.LAST:
                 call.stream = self._stream(event.call, call.window)
             if not call.answer.done():
                 call.answer.set_result(RpcReply(unpack_payload(event.payload), call.stream))
@@ -455,10 +454,10 @@ class Session:
 
     def _on_request(self, event: MuxEvent) -> None:
         call = self._calls.get(event.call)
-        if event.kind is LAST or event.kind in WINDOWS:
+        if event.kind is ChunkKind.LAST or event.kind in WINDOWS:
             window = WINDOWS.get(event.kind, WINDOW_BYTES)
             call = self._calls[event.call] = CallState(window)
-            if event.kind is not LAST:
+            if event.kind is not ChunkKind.LAST:
                 call.stream = self._stream(event.call, window)
             call.task = self._loop.create_task(self._handle(event.call, call, event.payload))
         elif event.kind is ChunkKind.PART:

@@ -389,8 +389,7 @@ class Link(asyncio.BufferedProtocol):
 
     def _write(self, data: Buffer) -> None:
         if self._transport is not None and data:
-            # With a view, the transport does not copy the rest of a partial write twice.
-            self._transport.write(memoryview(data))
+            self._transport.write(data)  # It keeps what is unsent, so `data` must not be reused.
             self._sample_bytes += len(data)
             if self._sample_bytes >= RATE_SAMPLE_BYTES:
                 now = asyncio.get_running_loop().time()

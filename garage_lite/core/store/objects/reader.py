@@ -51,7 +51,6 @@ from garage_lite.core.model.rowkeys import (
     part_list_row,
     part_lists_prefix,
 )
-from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.memory_budget import RECLAIM_AFTER_S, Reservation
 from garage_lite.core.store.objects.sse_c import ContentKey, CustomerKey, SseCipher, cipher_for
 from garage_lite.core.store.objects.sse_s3 import content_key
@@ -67,10 +66,6 @@ as its client takes to receive it."""
 _BLOCKS_IN_FLIGHT: Final = 3
 """Blocks per stream that are being fetched or sent. Two would not fill 50 Mbit/s on a 200 ms
 link."""
-_QUICK_BLOCKS: Final = 4
-"""A client that has kept up with this many blocks in a row gets larger pieces."""
-_KEEPING_UP_SECONDS: Final = 0.1
-"""A client keeps up if it takes each block within this time."""
 _QUEUE_SECONDS: Final = 0.25
 """Time in which all waiting streams should get memory, even if every client is slow."""
 _STEADY_BYTES: Final = 2 * 1024 * 1024
@@ -308,14 +303,17 @@ class _Fetch:
             self._prefetch_task = asyncio.create_task(self._load())
             self._prefetch_task.add_done_callback(_retrieve_exception)
 
-    async def next_view(self, most: int) -> memoryview:
-        """Return the next piece of the span, and close the fetch after the last one."""
+    async def next_piece(self) -> bytes:
+        """Return a copy of the next piece of the span, and close the fetch after the last one.
+
+        asyncio keeps what it can't send at once, so a view would keep the whole block in memory.
+        """
         if self._content is None:
             await self._get()
         assert self._content is not None
         count = self._storage.budget.reservation_count
         least = _PIECE_BYTES_MIN // 2 if count > _CROWD_RESERVATIONS else _PIECE_BYTES_MIN
-        size = min(max(_PIECES_BYTES // count, least), most)
+        size = min(max(_PIECES_BYTES // count, least), PIECE_BYTES)
         view = self._content[self._position : min(self._span.last, self._position + size)]
         self._position += len(view)
         self.is_done = self._position == self._span.last
@@ -323,7 +321,7 @@ class _Fetch:
             self.close()
         else:
             self._reservation.touch()
-        return view
+        return bytes(view)
 
     async def _get(self) -> None:
         if self._prefetch_task is not None:
@@ -419,16 +417,13 @@ class ObjectStream:
         self._lease.enter_context(storage.blocks.leases.hold(bucket, version.id))
         self._spans = spans_of(storage, bucket, version, start, end)
         self._fetches: deque[_Fetch] = deque()
-        self._next: Buffer | None = None
+        self._next: bytes | None = None
         self._give_way: asyncio.Handle | None = None
         """The scheduled release of this stream's blocks, while it waits for its client."""
         self._loop = asyncio.get_running_loop()
         self._handed_at = 0.0
         self._steady_bytes = 0
         """Bytes that the client has taken since its last long pause."""
-        self._quick_blocks = 0
-        """Number of consecutive blocks that the client has kept up with."""
-        self._block_started = 0.0
         self._left = self._unplanned = end - start
         """Bytes not yet returned, and the subset of them that no fetch covers yet."""
 
@@ -439,8 +434,8 @@ class ObjectStream:
         Raises Unavailable if the version was deleted since it was looked up.
         """
         try:
-            await self._start_block()
-            self._next = bytes(await self._fetches[0].next_view(PIECE_BYTES))
+            await self._look_ahead()
+            self._next = await self._fetches[0].next_piece()
         except RowsGone as error:
             await self.aclose()
             raise ContentGone from error
@@ -452,20 +447,10 @@ class ObjectStream:
         return self
 
     async def __anext__(self) -> bytes:
-        if (piece := await self.borrow()) is None:
-            raise StopAsyncIteration
-        return bytes(piece)
-
-    async def borrow(self, most: int = PIECE_BYTES) -> Buffer | None:
-        """Return the next piece without copying it, or None at the end.
-
-        The piece keeps its whole block in memory, outside the budget, so the caller must release it
-        before it waits for anything. `most` replaces PIECE_BYTES for a client that keeps up.
-        """
         self._cancel_give_way()
         if self._left <= 0:
             await self.aclose()
-            return None
+            raise StopAsyncIteration
         if self._loop.time() - self._handed_at >= RECLAIM_AFTER_S:
             self._steady_bytes = 0
         piece, self._next = self._next, None
@@ -473,9 +458,8 @@ class ObjectStream:
             if piece is None:
                 if self._fetches[0].is_done:
                     self._fetches.popleft()
-                    await self._start_block()
-                keeps_up = self._quick_blocks >= _QUICK_BLOCKS
-                piece = await self._fetches[0].next_view(most if keeps_up else PIECE_BYTES)
+                    await self._look_ahead()
+                piece = await self._fetches[0].next_piece()
         except BaseException:
             await self.aclose()
             raise
@@ -514,14 +498,6 @@ class ObjectStream:
         self._left = 0
         self._lease.close()
         await self._spans.aclose()
-
-    async def _start_block(self) -> None:
-        now = self._loop.time()
-        is_quick = now - self._block_started < _KEEPING_UP_SECONDS
-        self._quick_blocks = self._quick_blocks + 1 if is_quick else 0
-        self._block_started = now
-        if len(self._fetches) < _BLOCKS_IN_FLIGHT:
-            await self._look_ahead()
 
     async def _look_ahead(self) -> None:
         """Top up the queue of fetches in flight.

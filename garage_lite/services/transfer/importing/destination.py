@@ -154,7 +154,7 @@ class LocalDestination:
         _check_key(key)
         if self._options.versions:
             async with contextlib.aclosing(self._histories(key.encode(), 100)) as histories:
-                first = await anext(histories, None)  # Python 3.11 fails on a tuple as the default.
+                first = await anext(histories, ())
             return first if first and first[0].key == key else ()
         current = await self._version(key)
         return (_entry_of(key, current),) if current is not None and current.has_data else ()

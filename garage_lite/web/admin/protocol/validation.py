@@ -18,7 +18,6 @@ from typing import (
     Literal,
     NotRequired,
     Required,
-    Union,
     get_args,
     get_origin,
     get_type_hints,
@@ -146,7 +145,7 @@ def _alternatives(kind: Any, marks: tuple[Any, ...] = ()) -> Iterator[tuple[Any,
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Annotated:
         yield from _alternatives(arguments[0], marks + arguments[1:])
-    elif origin in (Union, UnionType, NotRequired, Required):
+    elif origin in (UnionType, NotRequired, Required):
         for each in arguments:
             yield from _alternatives(each, marks)
     else:

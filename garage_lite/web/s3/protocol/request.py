@@ -35,7 +35,6 @@ _GRANTS: Final = frozenset(
 )
 _LISTS: Final = (b"events", b"users", b"user", b"userDNs", b"group", b"policy")
 """Parameters that MinIO's clients repeat, in calls that are refused later with a clearer error."""
-_OBJECT: Final = Scope.OBJECT
 _NUMBER: Final = re.compile(r"\s*\+?([0-9]{1,20})\s*", re.ASCII).fullmatch
 
 
@@ -172,7 +171,7 @@ class S3Request:
         """Bucket name from the Host header, or None for a path-style request."""
         self.bucket_name, self.key = _split_path(path, self.host_bucket)
         if self.key:
-            self.scope = _OBJECT
+            self.scope = Scope.OBJECT
         else:
             self.scope = Scope.BUCKET if self.bucket_name else Scope.SERVICE
 

@@ -152,7 +152,6 @@ async def await_deferred_body(
         timer.cancel()
 
 
-_INLINE: Final = VersionKind.INLINE
 _COLLECT_BYTES_MAX: Final = 65_536
 """Content up to this size is read completely before the response starts, and sent in one write."""
 
@@ -174,7 +173,7 @@ async def attach_content(
     if end <= start:
         return
     try:
-        if version.kind is _INLINE:
+        if version.kind is VersionKind.INLINE:
             reply.body = (await objects.read_inline(bucket, version, secret))[start:end]
             return
         stream = await objects.read(bucket, version, start, end, secret)

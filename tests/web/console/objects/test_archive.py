@@ -4,7 +4,6 @@ import io
 import ntpath
 import unicodedata
 import zipfile
-from pathlib import PureWindowsPath
 from types import SimpleNamespace
 
 import pytest
@@ -40,20 +39,13 @@ async def released(w):
     await until_async(lambda: not w.budget.reservation_count, 30)
 
 
-def is_reserved(name):
-    """Whether Windows reserves the name. Python 3.13 moved this test, and 3.15 has only the new."""
-    if hasattr(ntpath, "isreserved"):
-        return ntpath.isreserved(name)
-    return PureWindowsPath(name).is_reserved()
-
-
 def check_portable(paths):
     """Assert that Windows and macOS accept the paths, and take no two of them for the same."""
     seen = {}
     for path in paths:
         parts = path.split("/")
         for depth, part in enumerate(parts, 1):
-            assert not is_reserved(part) and not set(part) & set('<>:"|?*')
+            assert not ntpath.isreserved(part) and not set(part) & set('<>:"|?*')
             assert part[-1] not in ". " and len(part.encode()) <= 255
             exact = "/".join(parts[:depth])
             entry = (exact, depth == len(parts))
