@@ -13,7 +13,7 @@ import threading
 from functools import lru_cache
 from typing import Final
 
-from garage_lite.core.text.normalize import decode_or_guess
+from garage_lite.core.text.normalize import decode_text
 from garage_lite.outgoing.settings import current_settings
 
 _PEM_CERTIFICATE: Final = re.compile(
@@ -76,7 +76,7 @@ def own_context(ca_pem: str = "") -> ssl.SSLContext:
 
 def certificates_in(content: bytes) -> str:
     """Return the certificates of a PEM or DER file as plain PEM. Raises ValueError."""
-    text = decode_or_guess(content)[0]
+    text = decode_text(content, errors="ignore")  # PEM is ASCII, and DER is not text.
     if "PRIVATE KEY-----" in text:
         raise ValueError("it contains a private key")
     found = _PEM_CERTIFICATE.findall(text)

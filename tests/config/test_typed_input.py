@@ -8,7 +8,8 @@ import textwrap
 import pytest
 
 from garage_lite.cli.grammar import COMMANDS, GLOBAL_OPTIONS
-from garage_lite.cli.shell.inputs import typed_size
+from garage_lite.cli.shell.context import CommandFailed
+from garage_lite.cli.shell.inputs import read_text, typed_size
 from garage_lite.cli.shell.parse import parse
 from garage_lite.cli.shell.run import expand_paths
 from garage_lite.config import GlobalFlags, load
@@ -100,6 +101,21 @@ def test_configuration_errors_name_cause_and_line(read, clean, typed, message):
 def test_the_encoding_of_a_path_is_not_guessed(read):
     with pytest.raises(ConfigError, match="line 2 is not UTF-8"):
         read(CONFIG.replace("/srv/data", "/srv/données"), "cp1252")
+
+
+def test_curly_quotes_that_are_not_utf8_are_refused(read):
+    with pytest.raises(ConfigError, match="line 9 is not UTF-8 text; save the file as UTF-8"):
+        read(CONFIG.replace('"us-east-1"', "“us#east”"), "cp1252")
+
+
+def test_a_comment_may_be_in_any_encoding(read):
+    assert read(f"# Réglages\n{CONFIG}".replace("\n", ' # "é\n'), "cp1252") == read(CONFIG)
+
+
+def test_a_command_does_not_guess_the_encoding_of_a_secret(tmp_path):
+    (tmp_path / "secret").write_bytes("\nsécret".encode("cp1252"))
+    with pytest.raises(CommandFailed, match="secret: line 2 is not UTF-8 text; save the file as"):
+        read_text(str(tmp_path / "secret"))
 
 
 def test_a_valid_string_keeps_its_curly_quotes(read):
@@ -225,6 +241,16 @@ def test_a_key_file_from_notepad():
     keys = ClusterKeys([bytes(32)])
     found = decode_key_file(encode_key_file(keys).decode().encode("utf-16"), "keys")
     assert (found.keys.ids(), found.problem) == (keys.ids(), "")
+
+
+@pytest.mark.parametrize("start", [b"\0", b"g\0", bytes(8), b"\xff\xfe"])
+def test_a_key_file_with_a_damaged_start_keeps_its_keys(start):
+    keys = ClusterKeys([bytes(32)])
+    found = decode_key_file(start + encode_key_file(keys)[len(start) :], "keys")
+    assert (found.keys.ids(), found.problem) == (
+        keys.ids(),
+        "The cluster key file keys is damaged.",
+    )
 
 
 @pytest.mark.parametrize(

@@ -121,7 +121,8 @@ def test_grid_and_previews(page, node, client):
         "1.png": png(0),
         "2.csv": "café;5 €".encode("cp1252"),
         "3.txt": "Grüße".encode("utf-16"),
-        "4.txt": "naïve text".encode("utf-16-be"),
+        "4.txt": "\ufeffnaïve text".encode("utf-16-be"),
+        "4b.txt": ("a" + "é" * 40_000).encode(),
         "5.bin": bytes(range(256)),
         "10.png": png(250),
         "doc.pdf": b"<script>alert(1)</script>",
@@ -136,14 +137,19 @@ def test_grid_and_previews(page, node, client):
     look(page, "files-preview")
     page.keyboard.press("Escape")
     page.get_by_role("button", name="2.csv").click()
-    expect(dialog.locator("pre")).to_have_text("café;5 €")
-    for text in ("Grüße", "naïve text"):
+    expect(dialog.locator("pre")).to_have_text("caf\ufffd;5 \ufffd")
+    expect(dialog).to_contain_text("was not saved as UTF-8")
+    look(page, "files-preview-not-utf8")
+    cut = "a" + "é" * 32_767
+    for text in ("Grüße", "naïve text", cut):
         page.keyboard.press("ArrowRight")
         expect(dialog.locator("pre")).to_have_text(text)
+        expect(dialog).not_to_contain_text("UTF-8")
     dialog.get_by_role("button", name="Next").click()
     expect(dialog).to_contain_text("no preview", ignore_case=True)
+    look(page, "files-preview-none")
     page.keyboard.press("ArrowLeft")
-    expect(dialog.locator("pre")).to_have_text("naïve text")
+    expect(dialog.locator("pre")).to_have_text(cut)
     headers = client.call("GET", f"{at}/content", key="doc.pdf", view="pdf").headers
     assert re.match(r"inline;.*doc\.pdf", headers["content-disposition"])
     assert (headers["content-type"], headers["x-content-type-options"]) == (

@@ -185,9 +185,10 @@ def test_tryboot_returns_from_a_kernel_that_does_nothing_at_all(pi: Pi) -> None:
     assert pi.start() == later and pi.come_up() is Verdict.CONFIRM and pi.start() == later
 
 
-def test_a_changed_cmdline_txt_gets_a_trial(pi: Pi) -> None:
+@pytest.mark.parametrize(("encoding", "end"), [("utf-16", b""), ("utf-8-sig", bytes(3))])
+def test_a_changed_cmdline_txt_gets_a_trial(pi: Pi, encoding: str, end: bytes) -> None:
     written = "# mine\r\nquiet # single\r\nboth='a b' mine=1\r\n"
-    (pi.card / "cmdline.txt").write_bytes(written.encode("utf-16"))
+    (pi.card / "cmdline.txt").write_bytes(written.encode(encoding) + end)
     pi.update()
     assert re.search(r'garage_lite.trial .* quiet both="a b" mine=1$', pi.chosen()[1])
 

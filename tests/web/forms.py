@@ -59,10 +59,12 @@ def old_signed_fields(key: AccessKey, document: Any) -> dict[str, str]:
 def form_body(fields: Mapping[str, str], content: bytes | None, file_name: str) -> bytes:
     head = f"--{BOUNDARY}\r\nContent-Disposition: form-data; name="
     text = "".join(f'{head}"{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
-    body = text.encode()
+    body = text.encode(errors="surrogateescape")
     if content is not None:
         kind = "Content-Type: application/octet-stream"
-        body += f'{head}"file"; filename="{file_name}"\r\n{kind}\r\n\r\n'.encode()
+        body += f'{head}"file"; filename="{file_name}"\r\n{kind}\r\n\r\n'.encode(
+            errors="surrogateescape"
+        )
         body += content + b"\r\n"
     return body + f"--{BOUNDARY}--\r\n".encode()
 

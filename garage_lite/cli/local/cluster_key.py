@@ -9,11 +9,11 @@ import sys
 from garage_lite.cli.local.backup_location import location_of
 from garage_lite.cli.local.recovery import read_phrase
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.inputs import read_file
+from garage_lite.cli.shell.inputs import read_file, text_of
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.core.store.keyring.key_file import decode_key_file, encode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
-from garage_lite.core.text.normalize import decode_or_guess, printable
+from garage_lite.core.text.normalize import decode_text, printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, is_kit, unseal
 from garage_lite.services.backup.host import Host
 from garage_lite.web.admin.api import ops
@@ -78,8 +78,8 @@ def _read_keys(context: Context, path: str) -> ClusterKeys:
         keys = asyncio.run(_keys_in_backup(context, path))
     else:
         content = read_file(path, 2 * KIT_CHARS_MAX + 4)  # UTF-16 needs two bytes
-        text, _ = decode_or_guess(content)
-        if is_kit(text):
+        if is_kit(decode_text(content, errors="replace")):
+            text = text_of(path, content)
             keys = ClusterKeys(unseal(text, read_phrase(context)).cluster_keys)
         else:
             keys = decode_key_file(content, path).keys

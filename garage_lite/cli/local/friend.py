@@ -19,10 +19,10 @@ from garage_lite.cli.local.backup_space import (
 )
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
 from garage_lite.cli.shell.follow import follow, percent_of
-from garage_lite.cli.shell.inputs import parsed, read_file, typed_size
+from garage_lite.cli.shell.inputs import parsed, read_file, text_of, typed_size
 from garage_lite.cli.shell.tables import Row, format_time, print_table
 from garage_lite.cli.shell.times import parse_time
-from garage_lite.core.text.normalize import decode_or_guess, printable
+from garage_lite.core.text.normalize import printable
 from garage_lite.services.friends import codes, recovery
 from garage_lite.services.friends.protocol import VAULT_DAYS
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
@@ -88,7 +88,7 @@ async def add(context: Context, api: Api) -> None:
     values = context.values
     text = " ".join(values["code"])
     if text == "-":
-        text = decode_or_guess(read_file("-", 64 * 1024, stdin=True))[0]
+        text = text_of("-", read_file("-", 64 * 1024, stdin=True))
     code, space = codes.decode(text), _space(values["space"])
     settings: SetBackupScheduleRequest = {"add": True, **given_buckets(context)}
     if values["bandwidth"] is not None:

@@ -16,9 +16,10 @@ from typing import Final
 from garage_lite.appliance.restore import has_other_copies, restore_node
 from garage_lite.cli.local.stopped_node import while_stopped
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
+from garage_lite.cli.shell.inputs import text_of
 from garage_lite.config import Config
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.text.normalize import decode_or_guess, printable
+from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.pairing.recovery_kit import KIT_CHARS_MAX, unseal
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN
 from garage_lite.web.admin.api import ops
@@ -74,10 +75,10 @@ def restore(context: Context) -> None:
     path = Path(context.values["file"])
     try:
         with path.open("rb") as file:
-            text, _ = decode_or_guess(file.read(2 * KIT_CHARS_MAX + 4))  # UTF-16 needs two bytes
+            content = file.read(2 * KIT_CHARS_MAX + 4)  # UTF-16 needs two bytes
     except OSError as error:
         raise CommandFailed(f"Can't read {path}: {error}") from error
-    kit = unseal(text, read_phrase(context))
+    kit = unseal(text_of(str(path), content), read_phrase(context))
     config = context.config
     with while_stopped(config.metadata_dir):
         restored = restore_node(config, kit, LocalFiles())

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from garage_lite.cli.shell.context import Api, CommandFailed, Context
-from garage_lite.cli.shell.inputs import read_file
+from garage_lite.cli.shell.inputs import read_file, text_of
 from garage_lite.cli.shell.tables import Row, or_dash, print_table, short_id
 from garage_lite.cli.shell.terminal import print_error
-from garage_lite.core.text.normalize import decode_or_guess, printable, trim
+from garage_lite.core.text.normalize import printable, trim
 from garage_lite.web.admin.api import ops
 lazy from garage_lite.web.admin.api.notifications import (
     AddNotificationRuleRequest,
@@ -51,7 +51,7 @@ async def set_target(context: Context, api: Api) -> None:
 
 def _read_token(path: str) -> str:
     content = read_file(path, _TOKEN_FILE_BYTES_MAX, "Can't read the token from", stdin=True)
-    token = trim(decode_or_guess(content)[0])
+    token = trim(text_of(path, content))
     if not token:
         raise CommandFailed("The token file is empty.")
     return token

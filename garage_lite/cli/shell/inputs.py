@@ -8,7 +8,7 @@ from contextlib import redirect_stdout
 from typing import Final
 
 from garage_lite.cli.shell.context import CommandFailed
-from garage_lite.core.text.normalize import decode_or_guess
+from garage_lite.core.text.normalize import TextError, decode_text
 from garage_lite.units import decimal_point_warning, parse_size
 
 _CERTIFICATE_BYTES_MAX: Final = 64 * 1024
@@ -61,7 +61,15 @@ def read_text(path: str) -> str:
     content = read_file(path, _TEXT_BYTES_MAX + 1, stdin=True)
     if len(content) > _TEXT_BYTES_MAX:
         raise CommandFailed(f"{path} is larger than {_TEXT_BYTES_MAX} bytes.")
-    return decode_or_guess(content)[0]
+    return text_of(path, content)
+
+
+def text_of(path: str, content: bytes) -> str:
+    """Decode what was read from `path`. Raises CommandFailed."""
+    try:
+        return decode_text(content)
+    except TextError as error:
+        raise CommandFailed(f"Can't read {path}: {error}") from error
 
 
 def read_certificate(path: str | None, prefix: str = "", failure: str = "Can't read") -> str | None:

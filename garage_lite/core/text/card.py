@@ -19,10 +19,11 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.text.normalize import (
     DOUBLE_QUOTES,
+    REPLACEMENT,
     SINGLE_QUOTES,
     compact,
     composed,
-    decode_or_guess,
+    decode_text,
     plain,
     trim,
     typographic_character,
@@ -36,7 +37,8 @@ PROBLEMS_MAX: Final = 20
 _WIFI: Final = ("ssid", "password", "country")
 _EXAMPLES: Final = {"ssid": "name of your network", "password": "its password", "country": "DE"}
 """What the image's file has in its commented Wi-Fi lines."""
-_PASSWORD_WORDS: Final = r"pass|pw|psk|wpa|mdp|secret|^key|^cl[eé]"
+_PASSWORD_WORDS: Final = r"pass|pw|psk|wpa|mdp|secret|^key|^cl[eé\ufffd]"
+_NOT_UTF8: Final = "has a character that was not saved as UTF-8. Retype it, and save as UTF-8"
 
 
 class Settings(NamedTuple):
@@ -80,7 +82,7 @@ class _Entry(NamedTuple):
 
 def parse(content: bytes) -> Card:
     """Return the usable settings of a file, and a problem for each line that is not usable."""
-    text, is_guess = decode_or_guess(content)
+    text = decode_text(content, errors="replace")
     lines = text.split("\n")
     if text.startswith("{\\rtf"):
         problem = Problem(1, "", "The file is rich text (RTF). Save it as plain text.")
@@ -101,12 +103,6 @@ def parse(content: bytes) -> Card:
         used.append(entry)
         if value and values.setdefault(entry.name, value) != value:
             message = f"{entry.name} is set twice. Only the first value counts."
-            problems.append(Problem(line, entry.name, message))
-        elif is_guess and entry.name in _WIFI and not value.isascii():
-            message = (
-                f"The file is not UTF-8, so {entry.name} was read as Western European text. If the"
-                " box does not connect, check this line and save the file as UTF-8."
-            )
             problems.append(Problem(line, entry.name, message))
     commented = list(_commented_wifi(lines))
     problems += _still_commented(commented, values, problems)
@@ -208,6 +204,8 @@ def _unknown(line: int, name: str) -> Problem:
     close = difflib.get_close_matches(name[:40], _PARSERS, n=1, cutoff=0.7)
     if not close and re.search(_PASSWORD_WORDS, name):
         close = ["password"]
+    if REPLACEMENT in name:
+        return Problem(line, close[0] if close else "", f"The line {_NOT_UTF8}.")
     if close:
         return Problem(line, close[0], f'Unknown setting. Did you mean {close[0]} = "..."?')
     message = f'Expected name = "value", with one of these names: {", ".join(_PARSERS)}.'
@@ -228,6 +226,8 @@ def _value(entry: _Entry) -> str:
     # A password has no control characters, so its \t or \n is a backslash and a letter.
     if not isinstance(value, str) or (is_password and re.search(r"[\0-\x1f]", value)):
         value = _literal(entry.raw, is_free_text=entry.name in ("ssid", "password"))
+    if REPLACEMENT in value:
+        raise ValueError(_NOT_UTF8)
     typed = "".join(each for each in value if each in entry.raw)
     if is_password and (character := typographic_character(typed)):
         raise ValueError(
@@ -245,7 +245,8 @@ def _literal(raw: str, is_free_text: bool) -> str:
             match = re.fullmatch(rf".(.*?)[{quotes}][\s,;]*(#[^{quotes}]*)?", raw)
             match = match or re.fullmatch(rf".(.*?)[{quotes}]\s+#.*", raw)
             if match is None:
-                raise ValueError("has no closing quote at the end of its value")
+                unclosed = "has no closing quote at the end of its value"
+                raise ValueError(_NOT_UTF8 if REPLACEMENT in raw else unclosed)
             return trim(match[1]) if raw[0] == "\u00ab" else match[1]
     if is_free_text and (not raw or "#" in raw or raw.endswith(tuple(f'"{DOUBLE_QUOTES}'))):
         raise ValueError("needs a value between two straight quotes")

@@ -19,13 +19,15 @@ from garage_lite.core.text.normalize import (
     SINGLE_QUOTES,
     SPACES,
     TextError,
-    decode_or_guess,
+    decode_text,
+    not_utf8,
     plain,
     trim,
     typographic_character,
 )
 
 _DIAGNOSED_CHARS_MAX: Final = 32 * 1024
+_UNDECODED: Final = r"[\udc80-\udcff]"
 _STRING: Final = r'"(?:[^"\\\n]|\\.)*"'
 _UNSAFE: Final = f"\n{DOUBLE_QUOTES}{SINGLE_QUOTES}{DASHES}{INVISIBLE}"
 """Between curly quotes, these may be the editor's work or the user's."""
@@ -43,28 +45,24 @@ _TOML_TOKEN: Final = (
 
 
 def parse_toml(content: bytes) -> dict[str, Any]:
-    """Parse a TOML file. Raises TextError."""
-    text, is_guess = decode_or_guess(content)
-    if not is_guess:
-        try:
-            return tomllib.loads(text)
-        except tomllib.TOMLDecodeError:
-            text = re.sub(_TOML_TOKEN, _repair, text)
-    else:
+    """Parse a TOML file. A comment may be in any encoding. Raises TextError."""
+    text = decode_text(content, errors="surrogateescape")
+    if re.search(_UNDECODED, text):
+        text = _without_comments(text)
+        if found := re.search(_UNDECODED, text):
+            raise not_utf8(text[: found.start()])
+    try:
+        return tomllib.loads(text)
+    except tomllib.TOMLDecodeError:
         text = re.sub(_TOML_TOKEN, _repair, text)
-        _require_ascii_values(text)
     try:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise TextError(_toml_problem(text, str(error))) from None
 
 
-def _require_ascii_values(text: str) -> None:
-    """The encoding is unknown, which does no harm in a comment."""
-    for match in re.finditer(_TOML_TOKEN, text):
-        if not match[0].startswith("#") and not plain(match[0]).isascii():
-            line = text.count("\n", 0, match.start()) + 1
-            raise TextError(f"line {line} is not UTF-8 text; save the file as UTF-8")
+def _without_comments(text: str) -> str:
+    return re.sub(_TOML_TOKEN, lambda token: "" if token[0][0] == "#" else token[0], text)
 
 
 def _toml_problem(text: str, error: str) -> str:
@@ -73,7 +71,7 @@ def _toml_problem(text: str, error: str) -> str:
     if position is None:
         return error
     number = int(position[1] or len(text.rstrip().split("\n")))
-    line = re.sub(_TOML_TOKEN, lambda m: "" if m[0][0] == "#" else m[0], lines[number - 1])
+    line = _without_comments(lines[number - 1])
     if character := typographic_character(line):
         return f"line {number} contains {character}; retype the line in a plain text editor"
     if "\\" in line and ("Unescaped" in error or "hex value" in error):
@@ -87,7 +85,7 @@ def line_of_key(content: bytes, section: str, key: str) -> int | None:
     """Return the number of the line of a TOML file that sets `key` in `section` ("" for the top
     level), or None if it is not written in the usual form."""
     current = ""
-    for number, line in enumerate(decode_or_guess(content)[0].split("\n"), 1):
+    for number, line in enumerate(decode_text(content, errors="replace").split("\n"), 1):
         name = fold_name(plain(line).partition("#")[0].partition("=")[0])
         is_header = name.startswith("[")
         if is_header:

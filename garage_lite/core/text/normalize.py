@@ -6,12 +6,13 @@ therefore normalize only values whose syntax excludes them.
 
 from __future__ import annotations
 
-import codecs
+import json
 import re
 import unicodedata
 from typing import Final
 
 BOM: Final = "\ufeff"
+REPLACEMENT: Final = "\ufffd"
 INVISIBLE: Final = (
     "\u00ad\u200b\u200c\u200d\u200e\u200f\u202a\u202b\u202c\u202d\u202e"
     "\u2060\u2066\u2067\u2068\u2069\ufeff"
@@ -38,35 +39,23 @@ class TextError(ValueError):
     """The text cannot be read. The message names the cause and the line, and quotes no content."""
 
 
-def decode_text(content: bytes, *, keep_line_ends: bool = False) -> str:
-    """Decode UTF-8 or UTF-16, without the byte order mark and by default with LF line ends. Raises
-    TextError."""
-    encoding = _encoding(content)
+def decode_text(content: bytes, *, errors: str = "strict", keep_line_ends: bool = False) -> str:
+    """Decode Unicode text as `json.loads` does, which also reads the UTF-16 of Windows' tools.
+
+    The result has no byte order mark, and by default LF line ends. `errors` is that of
+    `bytes.decode`. Raises TextError.
+    """
     try:
-        text = content.decode(encoding).lstrip(BOM)
+        text = content.decode(json.detect_encoding(content), errors).lstrip(BOM)
     except UnicodeDecodeError as error:
-        line = unix_lines(content[: error.start].decode(encoding, "replace")).count("\n") + 1
-        raise TextError(f"line {line} is not UTF-8 text; save the file as UTF-8") from None
+        raise not_utf8(error.object[: error.start].decode(error.encoding, "replace")) from None
     return text if keep_line_ends else unix_lines(text)
 
 
-def decode_or_guess(content: bytes) -> tuple[str, bool]:
-    """Return the text, and whether its encoding is a guess: Windows-1252, Notepad's "ANSI"."""
-    try:
-        return decode_text(content), False
-    except TextError:
-        encoding = _encoding(content).replace("utf-8", "cp1252")
-        text = content.removeprefix(codecs.BOM_UTF8).decode(encoding, "replace")
-        return unix_lines(text.lstrip(BOM)), True
-
-
-def _encoding(content: bytes) -> str:
-    """UTF-16 without a byte order mark is recognized by its first two characters being ASCII."""
-    if content.startswith(codecs.BOM_UTF16_LE) or re.match(rb"([^\0]\0){2}", content):
-        return "utf-16-le"
-    if content.startswith(codecs.BOM_UTF16_BE) or re.match(rb"(\0[^\0]){2}", content):
-        return "utf-16-be"
-    return "utf-8"
+def not_utf8(before: str) -> TextError:
+    """Return the error for a byte that follows the text `before`."""
+    line = unix_lines(before).count("\n") + 1
+    return TextError(f"line {line} is not UTF-8 text; save the file as UTF-8")
 
 
 def unix_lines(text: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping
 from pathlib import Path
@@ -82,7 +83,7 @@ def owners_options(content: bytes) -> list[str]:
 
     A value with spaces comes in double quotes, as the kernel wants it. Other quotes are dropped.
     """
-    text = content.decode("utf-16" if b"\0" in content else "utf-8-sig", errors="replace")
+    text = content.decode(json.detect_encoding(content), errors="replace").replace("\0", " ")
     words = re.findall(r"""#.*|(?:"[^"\r\n]*"|'[^'\r\n]*'|\S)+""", text)
     bare = (re.sub(r"['\"]", "", word) for word in words if not word.startswith("#"))
     return [re.sub(r"=(.*\s.*)", r'="\1"', word) for word in bare if word]

@@ -28,7 +28,9 @@ EXPECTED = Settings("nas", "7KQ2-9MXV", KEY, WIFI)
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
 def test_any_encoding_and_line_end(encoding, line_end):
-    text = "# réglages\n" + CLEAN.replace('"Home"', "“Home”")
+    text = "# réglages\n" + CLEAN
+    if encoding != "cp1252":  # Its curly quotes are reported, as another test shows.
+        text = text.replace('"Home"', "“Home”")
     assert parse(text.replace("\n", line_end).encode(encoding))[:2] == (EXPECTED, [])
 
 
@@ -137,10 +139,21 @@ def test_incomplete_wifi_stays_on_the_card(clean, typed, cause):
     assert card.remainder.endswith(text[text.index("[wifi]") :])
 
 
-def test_a_guessed_encoding_is_used_and_reported():
-    card = parse(CLEAN.replace("Home", "Café").encode("cp1252"))
-    assert card.settings.wifi == WIFI._replace(ssid="Café")
-    assert "Line 5: The file is not UTF-8" in report(card.problems)
+@pytest.mark.parametrize(
+    "line", ['ssid = "Café"', "ssid = “Home”", 'ssid = "Home”', 'ssid\u00a0= "Home"']
+)
+def test_a_line_that_is_not_utf8_is_reported_until_it_is_retyped(line):
+    card = parse(f'hostname = "attic" # été\n{line}\npassword = "long-secret"'.encode("cp1252"))
+    assert card.settings.hostname == "attic"
+    for each in (card, parse(card.remainder.encode())):
+        assert each.settings.wifi is None
+        assert each.problems[0].line == 2
+        assert "not saved as UTF-8" in each.problems[0].message
+
+
+def test_a_password_under_an_unreadable_name_is_removed_after_joining():
+    card = parse(f'{CLEAN}\nclé = "other-secret"'.encode("cp1252"))
+    assert "other-secret" not in card.remainder_after_joining
 
 
 @given(st.text(st.characters(exclude_characters="\r\n", exclude_categories=["Cs"])))

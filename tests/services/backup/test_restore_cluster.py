@@ -300,11 +300,13 @@ def test_the_new_settings_lead_to_no_old_member(has_joined):
     [
         (f'rpc_secret = "{OLD_SECRET}"', "the old cluster's rpc_secret"),
         ('rpc_secret_file = "/node/secret"', "the old cluster's rpc_secret"),
+        ('rpc_secret_file = "/node/utf-16"', "the old cluster's rpc_secret"),
         (f'bootstrap_peers = ["{PEER}"]', "bootstrap_peers"),
     ],
 )
 def test_a_configuration_that_leads_to_a_cluster_is_refused(line, found):
     host = SimHost()
+    host.write("/node/utf-16", f"{OLD_SECRET}\r\n".encode("utf-16"))
     host.write("/node/secret", f"{OLD_SECRET}\n".encode())
     host.write(CONFIG_FILE, CONFIG.replace(f'rpc_secret = "{OLD_SECRET}"', line).encode())
     settings = member_settings(host, MEMBER.format(PEERS))

@@ -143,6 +143,8 @@ class MemoryBudget:
         self._reclaim_after_s = reclaim_after_s
         self._reservations: dict[Reservation, None] = {}
         """In the order of their opening, so that ties do not depend on addresses in memory."""
+        self.reservation_count = 0
+        """Number of open reservations. It is no property, because each sent piece reads it."""
         self._waiters: deque[_Waiter] = deque()
         self._timer: asyncio.TimerHandle | None = None
         self._returning = asyncio.Semaphore(_RETURNING_WAITERS_MAX)
@@ -176,12 +178,8 @@ class MemoryBudget:
     def reservation(self, let_go: Callable[[], None]) -> Reservation:
         reservation = Reservation(self, let_go)
         self._reservations[reservation] = None
+        self.reservation_count = len(self._reservations)
         return reservation
-
-    @property
-    def reservation_count(self) -> int:
-        """Number of open reservations."""
-        return len(self._reservations)
 
     @property
     def fair_share(self) -> int:
@@ -195,6 +193,7 @@ class MemoryBudget:
 
     def unregister(self, reservation: Reservation) -> None:
         self._reservations.pop(reservation, None)
+        self.reservation_count = len(self._reservations)
 
     def grant_now(self, reservation: Reservation, chunk: int, room: int) -> bool:
         """Grant the request if it is already reserved, or if all of it is free and no stream is

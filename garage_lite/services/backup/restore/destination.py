@@ -30,6 +30,7 @@ from garage_lite.core.health.backups import IS_TRIAL, SECRETS_NAME, TRIAL_MARKER
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES, key_from_seed
 from garage_lite.core.store.keyring.key_file import decode_key_file
+from garage_lite.core.text.normalize import decode_text
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.sources.cluster_keys import restored_key_file
@@ -189,7 +190,7 @@ def _refuse_peers(host: Host, table: Table, config_file: str, former_secret: str
     """Raise BackupFailed if a configuration would connect the node to an existing cluster."""
     secret = table.get("rpc_secret", "")
     if path := table.get("rpc_secret_file"):
-        secret = (read_whole(host.files, typed_path(path), MIB) or b"").decode(errors="replace")
+        secret = decode_text(read_whole(host.files, typed_path(path), MIB) or b"", errors="replace")
     found = [name for name in _PEER_SETTINGS if table.get(name)]
     if former_secret and secret.strip().lower() == former_secret:
         found.insert(0, "the old cluster's rpc_secret")

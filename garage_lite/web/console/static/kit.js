@@ -1,4 +1,5 @@
 // Setup wizard: lets the user select a recovery kit file, and copies its text into the form.
+import { readText } from "./read-text.js";
 import { loadTexts, t } from "./texts.js";
 
 await loadTexts(document.documentElement.lang);
@@ -8,10 +9,7 @@ input.type = "file";
 input.accept = ".txt,text/plain";
 input.setAttribute("aria-label", t("cluster.kit_file"));
 input.addEventListener("change", async () => {
-  if (!input.files[0]) return;
-  const bytes = new Uint8Array(await input.files[0].arrayBuffer());
-  const encoding = { 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0]] ?? "utf-8";
-  area.value = new TextDecoder(encoding).decode(bytes);
+  if (input.files[0]) area.value = await readText(input.files[0]);
 });
 area.before(input);
 area.form.addEventListener("submit", () => {

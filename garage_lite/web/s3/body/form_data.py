@@ -146,11 +146,7 @@ class FormDecoder:
 
 
 def _part(headers: bytes) -> PartStart:
-    try:
-        lines = headers.decode().split("\r\n")
-    except UnicodeDecodeError:  # a file name from a page that is not in UTF-8
-        lines = headers.decode("latin-1").split("\r\n")
-    for line in lines:
+    for line in headers.decode(errors="surrogateescape").split("\r\n"):
         header, _, value = line.partition(":")
         if header.strip().lower() == "content-disposition":
             return _disposition(value.strip())
@@ -165,11 +161,21 @@ def _disposition(value: str) -> PartStart:
     name = parameters.get("name")
     if not name:
         raise malformed()
+    encoded_name(name)
     file_name = parameters.get("filename")
     extended = parameters.get("filename*", "")
     if file_name is None and extended.lower().startswith("utf-8''"):
         file_name = unquote(extended[7:])
     return PartStart(name, file_name)
+
+
+def encoded_name(name: str) -> bytes:
+    """Return a name from a form in UTF-8. Raises InvalidArgument if it was sent in another form."""
+    try:
+        return name.encode()
+    except UnicodeEncodeError:
+        message = 'A name in the form is not UTF-8. Give the form accept-charset="UTF-8".'
+        raise S3Error("InvalidArgument", message) from None
 
 
 def _unescaped(text: str) -> str:

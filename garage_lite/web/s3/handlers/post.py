@@ -26,7 +26,7 @@ from garage_lite.web.s3.auth.lock_headers import requested_lock
 from garage_lite.web.s3.auth.post_policy import PostPolicy, read_policy
 from garage_lite.web.s3.auth.post_signature import missing_field
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
-from garage_lite.web.s3.body.form_data import FormReader, boundary_of
+from garage_lite.web.s3.body.form_data import FormReader, boundary_of, encoded_name
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.expiration import expiration_headers
@@ -66,7 +66,7 @@ class PostForm:
     @property
     def key(self) -> bytes:
         """The object key. Raises InvalidArgument or KeyTooLong."""
-        key = self.fields.get("key", "").replace(_FILE_NAME, self.file_name).encode()
+        key = encoded_name(self.fields.get("key", "").replace(_FILE_NAME, self.file_name))
         if not key:
             raise missing_field("key")
         check_key(key)

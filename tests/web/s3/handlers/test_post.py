@@ -50,6 +50,14 @@ async def test_the_key_may_hold_the_name_of_the_file(w: S3World) -> None:
     assert (await send(w, {"key": "${filename}"}, file_name="")).code == "InvalidArgument"
 
 
+async def test_the_encoding_of_a_name_is_not_guessed(w: S3World) -> None:
+    name = "été".encode("latin-1").decode(errors="surrogateescape")
+    assert (await send(w, file_name=name)).status == 204, "the key does not use the name"
+    for fields in ({"key": "user/${filename}"}, {f"x-ignore-{name}": "1"}):
+        refused = await send(w, fields, file_name=name)
+        assert refused.code == "InvalidArgument" and b"is not UTF-8" in refused.body
+
+
 async def test_a_signer_can_forbid_to_overwrite(w: S3World) -> None:
     new = {"If-None-Match": "*"}
     assert (await send(w, new, [new], b"first")).status == 204

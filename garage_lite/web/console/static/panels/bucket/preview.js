@@ -5,15 +5,17 @@ import { useEvent } from "../../events.js";
 import { Dialog } from "../../parts/dialog.js";
 import { Icon } from "../../parts/icon.js";
 import { ErrorNotice, Spinner } from "../../parts/status.js";
+import { readText } from "../../read-text.js";
 import { bytes, dateTime, sanitizeName, t } from "../../texts.js";
 import { isReadOnly, mayWrite } from "../../user.js";
 import { html, useEffect, useState } from "../../view.js";
 import { contentOf } from "./browser/content.js";
-import { decodeText } from "./browser/decode.js";
 import { opensAs } from "./browser/file-types.js";
 import { baseName } from "./browser/folder.js";
 
 const TEXT_BYTES = 64 * 1024;
+/** Control characters that text files do not contain. */
+const BINARY = /[\0-\x08\x0e-\x19\x1c-\x1f]/;
 const AUDIO = /\.(mp3|m4a|ogg|oga|opus|wav|flac)$/i;
 /** The arrow keys have their own meaning in these elements. */
 const USES_ARROWS = "audio, input";
@@ -75,11 +77,13 @@ function Text({ bucket, object }) {
   const { data: text, error } = useQuery(async (signal) => {
     const headers = { Range: `bytes=0-${TEXT_BYTES - 1}` };
     const response = await fetchOk(contentOf(bucket, object.key, "text"), { headers, signal });
-    return decodeText(new Uint8Array(await response.arrayBuffer()), isCut);
+    const start = await readText(await response.blob());
+    return isCut ? start.replace(/\ufffd$/, "") : start; // The cut can be inside a character.
   }, []);
   if (error) return html`<${ErrorNotice} error=${error} />`;
   if (text === undefined) return html`<${Spinner} />`;
-  if (text === null) return html`<p class="look soft">${t("preview.none")}</p>`;
+  if (BINARY.test(text.slice(0, 4096))) return html`<p class="look soft">${t("preview.none")}</p>`;
   return html`<pre class="look-text" tabindex="0" aria-label=${object.key}>${text}</pre>
+    ${text.includes("\ufffd") && html`<p class="soft small-text">${t("preview.not_utf8")}</p>`}
     ${isCut && html`<p class="soft small-text">${t("preview.begins", { size: bytes(TEXT_BYTES) })}</p>`}`;
 }

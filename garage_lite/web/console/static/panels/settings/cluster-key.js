@@ -4,6 +4,7 @@ import { change, read, useQuery } from "../../api.js";
 import { Field, FormDialog, Password, VERBATIM } from "../../parts/dialog.js";
 import { Card, Notice, QueryResult, Tag } from "../../parts/status.js";
 import { toast } from "../../parts/toasts.js";
+import { readText } from "../../read-text.js";
 import { dateTime, serverText, t } from "../../texts.js";
 import { html, useState } from "../../view.js";
 
@@ -20,7 +21,7 @@ export function ClusterKey() {
     toast(t("cluster_key.imported"));
     await result.reload();
   };
-  const restore = async ({ kit, phrase }) => importKeys({ kit: await kit.text(), phrase });
+  const restore = async ({ kit, phrase }) => importKeys({ kit: await readText(kit), phrase });
   const giveUp = ({ password }) => change("GiveUpClusterKey", { id: dialog.id }, undefined, password);
   return html`<${Card} title=${t("cluster_key.title")} hint=${t("cluster_key.hint")}>
     <${QueryResult} result=${result}>${({ file, fileError, isOnDataDisk, keys }) => html`
