@@ -443,7 +443,7 @@ def _customer_key(path: str) -> CustomerKey:
         key = key.strip()
     with contextlib.suppress(ValueError):  # The length check below reports it.
         if len(key) == 2 * KEY_BYTES:
-            key = bytes.fromhex(key.decode())
+            key = bytes.fromhex(key)
         elif len(key) != KEY_BYTES:
             key = base64.b64decode(key, validate=True)
     if len(key) != KEY_BYTES:

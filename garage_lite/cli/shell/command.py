@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import Final, NamedTuple
 
 PROGRAM: Final = "garage-lite"
@@ -34,7 +33,7 @@ class Positional(NamedTuple):
     about: str
     required: bool = True
     many: bool = False
-    choices: Mapping[str, str] = MappingProxyType({})
+    choices: Mapping[str, str] = frozendict()
     """The allowed values with their descriptions. If it is empty, any value is allowed."""
     kind: str | None = None
     """The kind of name, for shell completion: bucket, key, node, token, file, ..."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
@@ -196,7 +197,7 @@ class SSTableCheck:
 
     def _check_data_block(self, found: FoundBlock, lost: bool) -> Batch | None:
         keys, values = found.keys, found.values
-        ascending = all(one < other for one, other in zip(keys, keys[1:], strict=False))
+        ascending = all(one < other for one, other in pairwise(keys))
         if len(keys) != len(values) or not ascending or (self.last or b"") >= keys[0]:
             self.problems.append(f"the rows of the block at byte {found.offset} are out of order")
             return None

@@ -51,7 +51,7 @@ def encode_token(context: Context) -> str:
     """Encode a context as a causality token, in URL-safe base64 without padding."""
     numbers = [number for pair in sorted(context.items()) for number in pair]
     data = pack(f">{len(numbers) + 1}Q", reduce(xor, numbers, 0), *numbers)
-    return urlsafe_b64encode(data).rstrip(b"=").decode()
+    return urlsafe_b64encode(data, padded=False).decode()
 
 
 def decode_token(text: str) -> dict[int, int]:
@@ -289,7 +289,7 @@ class SeenMarker:
 
     @property
     def text(self) -> str:
-        return urlsafe_b64encode(compress(self.encode())).rstrip(b"=").decode()
+        return urlsafe_b64encode(compress(self.encode()), padded=False).decode()
 
 
 def parse_marker(text: str) -> SeenMarker:

@@ -85,7 +85,7 @@ class AdminTokens:
             raise InvalidArgument("There are too many admin tokens: delete some first.")
         entropy = self._entropy
         token_id = entropy.token(_ID_BYTES).hex()
-        secret = urlsafe_b64encode(entropy.token(_SECRET_BYTES)).rstrip(b"=").decode()
+        secret = urlsafe_b64encode(entropy.token(_SECRET_BYTES), padded=False).decode()
         text = f"{token_id}.{secret}"
         hashed = await self.hasher.make(text.encode())
         created_ms = self._clock.now_ms()

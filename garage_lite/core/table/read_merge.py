@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from types import MappingProxyType
 from typing import NamedTuple
 
 from garage_lite.core.model.counters import Counters
@@ -85,7 +84,7 @@ class MergedRead[Name](NamedTuple):
     """For each replica, the rows that it lacks or has in an older state."""
     undecided: frozenset[bytes] = frozenset()
     """Keys of object rows, up to `covered_to`, that may be chosen but are not in `rows`."""
-    inline: Mapping[bytes, bytes] = MappingProxyType({})
+    inline: Mapping[bytes, bytes] = frozendict()
     """The inline rows of all responses."""
     gaps: tuple[SkippedRange, ...] = ()
     """The gaps of all responses, up to `covered_to`, in ascending order. No row lies in a gap."""

@@ -65,4 +65,4 @@ def _elements(data: bytes) -> list[tuple[int, bytes]]:
 
 
 def _base64url(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+    return base64.urlsafe_b64encode(data, padded=False).decode()

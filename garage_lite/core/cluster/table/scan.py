@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.disk.lsm.loop_reads import RowScan
@@ -87,7 +88,7 @@ async def fill_gaps(runs: Sequence[RowRun], fold: Delimiter, page: ReadPage) -> 
     whatever `page` raises.
     """
     open_: dict[int, PrefixSkipper] = {}
-    for index, (run, following) in enumerate(zip(runs, runs[1:], strict=False)):
+    for index, (run, following) in enumerate(pairwise(runs)):
         seen = PrefixSkipper(fold, run.first, _MANY)
         seen.feed(run.keys, run.values)
         if seen.resume < following.first:

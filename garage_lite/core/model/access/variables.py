@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
 from typing import Final
 
 from garage_lite.core.errors import MalformedPolicy
@@ -12,7 +11,7 @@ from garage_lite.core.errors import MalformedPolicy
 USERNAME: Final = "aws:username"
 USER_ID: Final = "aws:userid"
 Variables = Mapping[str, str]
-NO_VARIABLES: Final[Variables] = MappingProxyType({})
+NO_VARIABLES: Final[Variables] = frozendict()
 """Those of an anonymous request."""
 
 _VARIABLE: Final = re.compile(r"\$\{(aws:username|aws:userid)\}", re.IGNORECASE | re.ASCII)

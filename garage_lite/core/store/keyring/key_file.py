@@ -128,7 +128,7 @@ def _parse_line(line: bytes) -> bytes | None:
     match = _LINE.fullmatch(line)
     if match is None:
         return None
-    secret = bytes.fromhex(match[2].decode())
+    secret = bytes.fromhex(match[2])
     return secret if id_of(secret) == match[1].decode() else None
 
 

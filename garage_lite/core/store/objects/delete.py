@@ -19,7 +19,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import compress
-from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from garage_lite.core.cluster.table.version_changes import (
@@ -90,7 +89,7 @@ _LOOKUPS_MAX: Final = 64
 _REFUSAL_US: Final = 600_000_000
 """How long a coordinator reads before it deletes, after replicas had no room for its markers."""
 
-_NO_STAMPS: Final[Mapping[int, VersionTimestamp]] = MappingProxyType({})
+_NO_STAMPS: Final[Mapping[int, VersionTimestamp]] = frozendict()
 
 Rows = list[tuple[bytes, bytes]]
 

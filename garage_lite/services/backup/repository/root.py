@@ -218,7 +218,7 @@ def parse_root(data: bytes) -> SealedRoot | None:
     passes, memory_kib = int(match[1]), int(match[2])
     if not (1 <= passes <= KDF_PASSES_MAX and 8 <= memory_kib <= KDF_KIB):
         return None
-    salt, box = (bytes.fromhex(each.decode()) for each in (match[3], match[4]))
+    salt, box = bytes.fromhex(match[3]), bytes.fromhex(match[4])
     return SealedRoot(WrappedKey(passes, memory_kib, salt, box), body)
 
 
