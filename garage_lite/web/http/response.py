@@ -57,9 +57,6 @@ class Connection(Protocol):
     """The peer's address as the socket reports it. Empty for a Unix socket."""
     address: str
     """The address of every request's client, once it is known. See `logged_address`."""
-    raw_transport: asyncio.BaseTransport | None
-    """The socket's own transport. With TLS, `transport` learns of its failure only in a later
-    iteration of the event loop, and asyncio logs a warning for writes in between."""
 
     @property
     def transport(self) -> asyncio.Transport | None: ...
@@ -140,7 +137,8 @@ async def _send_stream(
                 transport.write(chunk)
                 sent += len(chunk)
                 del chunk  # The transport has what is unsent, and the client may take long.
-                await drain(connection)
+                if connection.writing_paused or transport.is_closing():
+                    await drain(connection)
         if reply.length not in (None, sent):
             raise InvariantBroken(f"sent {sent} bytes of {reply.length}")
     except BaseException:
@@ -153,8 +151,8 @@ async def _send_stream(
 
 def has_left(connection: Connection) -> bool:
     """Return whether the client's connection has ended, as after a cancelled transfer."""
-    transport, raw = connection.transport, connection.raw_transport
-    return transport is None or transport.is_closing() or (raw is not None and raw.is_closing())
+    transport = connection.transport
+    return transport is None or transport.is_closing()
 
 
 async def drain(connection: Connection) -> None:
@@ -164,7 +162,7 @@ async def drain(connection: Connection) -> None:
     """
     transport = connection.transport
     if transport is not None and not connection.writing_paused:
-        if transport.is_closing() or (connection.raw_transport or transport).is_closing():
+        if transport.is_closing():
             raise ConnectionResetError("the client disconnected")
         return
     try:

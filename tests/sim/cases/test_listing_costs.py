@@ -182,7 +182,6 @@ def pages(admin: AdminContext, node: Node) -> dict[str, Work]:
         sent = make_mocked_request("GET", path, {"Host": "localhost"})
         sent.transport.is_closing.return_value = False
         sent.transport.get_extra_info = {}.get
-        sent.protocol.raw_transport = None
         account = admin.catalog.account(catalog.MEMBER.id) if is_member else None
         session: Any = SimpleNamespace(id="", account="", is_remembered=False, digest="")
         return RequestContext(console, sent, {"bucket": BUCKET, "job": ""}, session, account)

@@ -64,7 +64,7 @@ def _exchange(method: str, place: Place, to: Place | None, body: bytes, leaves: 
             is_eof=lambda: True, at_eof=lambda: not pieces, read_nowait=pieces.pop
         ),
         send_continue=None,
-        protocol=SimpleNamespace(transport=transport, raw_transport=None),
+        protocol=SimpleNamespace(transport=transport),
     )
 
 

@@ -447,7 +447,8 @@ class ObjectStream:
         return self
 
     async def __anext__(self) -> bytes:
-        self._cancel_give_way()
+        if self._give_way is not None:
+            self._cancel_give_way()
         if self._left <= 0:
             await self.aclose()
             raise StopAsyncIteration

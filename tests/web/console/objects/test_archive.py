@@ -106,7 +106,7 @@ async def test_a_download_whose_headers_cannot_be_sent_releases_the_file(w):
     version = await w.put(b"big", pattern(9000))
     content = await w.objects.read(w.bucket.id, version, 0, version.size)
     assert w.budget.reservation_count > 0
-    protocol = SimpleNamespace(transport=None, raw_transport=None)
+    protocol = SimpleNamespace(transport=None)
     request = type("Request", (dict,), {"transport": None, "protocol": protocol})()
     ctx = SimpleNamespace(request=request)
     with pytest.raises(ConnectionResetError):
