@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final
 lazy from decimal import Decimal
 
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import plain, unquote
 
 _NUMBER: Final = r"(\d{1,3}(?:[ ']\d{3})+(?:[.,]\d+)?|[.,]?\d+(?:[.,]\d+)*)"
@@ -57,10 +58,10 @@ def parse_size(text: str) -> int:
     match = _SIZE.fullmatch(_words(text))
     number = _number(match[1], text) if match else None
     if match is None or number is None or match[2] not in _BYTES:
-        raise ValueError(f"{text!r} is not a size; use for example 500 MB, 1.5 TB or 64 MiB")
+        raise ValueError(said(t"{text!r} is not a size; use for example 500 MB, 1.5 TB or 64 MiB"))
     size = int(number * _BYTES[match[2]])
     if size > _SIZE_MAX:
-        raise ValueError(f"{text!r} is too large")
+        raise ValueError(said(t"{text!r} is too large"))
     return size
 
 
@@ -83,7 +84,7 @@ def parse_count(text: str) -> int:
     """Parse a whole number, which may have thousands separators. Raises ValueError."""
     digits = _words(text)
     if not re.fullmatch(r"\d+|[1-9]\d{0,2}([ ',._])\d{3}(\1\d{3})*", digits, re.ASCII):
-        raise ValueError(f"{text!r} is not a whole number of 0 or more")
+        raise ValueError(said(t"{text!r} is not a whole number of 0 or more"))
     return int(re.sub(r"\D", "", digits))
 
 
@@ -99,7 +100,9 @@ def parse_duration_ms(text: str) -> int:
         match = _DURATION.match(words, at)
         number = _number(match[1], text) if match else None
         if match is None or number is None or match[2] not in _MILLISECONDS:
-            raise ValueError(f"{text!r} is not a duration; use for example 30s, 10min, 6h or 1d")
+            raise ValueError(
+                said(t"{text!r} is not a duration; use for example 30s, 10min, 6h or 1d")
+            )
         total += number * _MILLISECONDS[match[2]]
         at = match.end()
     return int(total)
@@ -118,7 +121,7 @@ def _number(digits: str, text: str) -> Decimal | None:
     digits = re.sub("[ ']", "", digits)
     if re.fullmatch(r"[1-9]\d{0,2},\d{3}", digits):
         whole, decimal = digits.replace(",", ""), Decimal(digits.replace(",", ".")).normalize()
-        raise ValueError(f"the comma in {text!r} is ambiguous; write {whole} or {decimal:f}")
+        raise ValueError(said(t"the comma in {text!r} is ambiguous; write {whole} or {decimal:f}"))
     if re.fullmatch(r"\d*[.,]?\d+", digits):
         return Decimal(digits.replace(",", "."))
     grouped = re.fullmatch(r"[1-9]\d{0,2}([.,])\d{3}(?:\1\d{3})*(?:(?!\1)[.,]\d+)?", digits)

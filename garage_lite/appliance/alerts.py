@@ -21,7 +21,7 @@ from garage_lite.core.health.events import HealthEvent, Transition, read_events
 from garage_lite.core.health.kinds import ConditionKind, HealthCondition
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import shortened
 from garage_lite.services.alerts.dispatcher import SAVE_SECONDS, Dispatcher
 from garage_lite.services.alerts.state_files import StateFile
 from garage_lite.services.alerts.threads import OnDemandThread, wait_for_runs

@@ -34,6 +34,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
 from garage_lite.core.records import dumps, loads, pack, unpack
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.node import RESTORE_MARKER
@@ -172,7 +173,7 @@ class BackupRestore:
             if not await self.commit():
                 await self._keep_trying(plan, is_continued)
                 if not await self.commit():
-                    raise DataDirError(f"{plan.into} is gone. Was its disk unplugged?")
+                    raise DataDirError(said(t"{plan.into} is gone. Was its disk unplugged?"))
             await self._start_node()
         except DataMissing as error:
             self._cause = RestoreFailure(error.cause, is_partial_possible=True)

@@ -18,6 +18,7 @@ from garage_lite.core.disk.fs.foreign import is_system_entry
 from garage_lite.core.disk.fs.mounts import disk_holding, model, mounts
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import BACKUPS, Refused, Volume
 from garage_lite.services.backup.host import Host
@@ -71,7 +72,7 @@ async def read_generations(place: FoundBackup, location: Location) -> list[Found
             left_out=listed(left_out_of(each)),
         )
         for each in found.root.generations
-    ] or [replace(place, problem=f"The first backup into {place.path} has not finished.")]
+    ] or [replace(place, problem=said(t"The first backup into {place.path} has not finished."))]
 
 
 async def _at_friend(text: str, access: BackupAccess) -> tuple[Location, Recovered]:
@@ -119,7 +120,7 @@ def search(files: Files, root: str) -> list[FoundBackup]:
             except OSError as error:
                 if _USUAL_NAME.search(path.rpartition("/")[2]):
                     is_locked = isinstance(error, PermissionError) and path == f"{root}/{BACKUPS}"
-                    problem = f"{path} can't be read: {error.strerror}."
+                    problem = said(t"{path} can't be read: {error.strerror:message}.")
                     found.append(FoundBackup(path, problem=problem, is_locked=is_locked))
                 continue
             for child in (f"{path}/{name[:-1]}" for name in names if name.isprintable()):
@@ -212,7 +213,7 @@ class BackupSearch:
             async with self.mounted(volume.id) as root:
                 found = await described(await asyncio.to_thread(search, self._files, root))
         except Refused as refused:
-            problem = f"{volume.name} can't be mounted: {refused.message}"
+            problem = said(t"{volume.name} can't be mounted: {refused.message:message}")
             return [FoundBackup("", disk=volume.disk, disk_name=name, problem=problem)]
         return [
             replace(

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from garage_lite.config.schema import parse_config
 from garage_lite.core.errors import ConfigError
+from garage_lite.core.text.message import said
 
 Value = str | list[dict[str, Any]]
 _LIST: Final = r"""\[(?:"(?:\\.|[^"\\])*+"|'[^']*'|#.*+|[^]"'#])*+\]"""
@@ -19,7 +20,7 @@ def read_settings(text: str) -> dict[str, Any]:
     try:
         return parse_config(text.encode())
     except ValueError as error:
-        raise ConfigError(f"garage.toml can't be read: {error}") from error
+        raise ConfigError(said(t"garage.toml can't be read: {error:message}")) from error
 
 
 def with_setting(text: str, section: str, name: str, value: Value) -> str:
@@ -31,7 +32,7 @@ def with_setting(text: str, section: str, name: str, value: Value) -> str:
     wanted = read_settings(text)
     table = wanted.setdefault(section, {}) if section else wanted
     if not isinstance(table, dict):
-        raise ConfigError(f"{section} in garage.toml is not a section")
+        raise ConfigError(said(t"{section} in garage.toml is not a section"))
     if table.get(name, "") == value:
         return text
     table.pop(name, None)
@@ -44,7 +45,7 @@ def with_setting(text: str, section: str, name: str, value: Value) -> str:
     except ValueError:
         is_exact = False
     if not is_exact:
-        raise ConfigError(f"The console can't edit {name} as it is written in garage.toml")
+        raise ConfigError(said(t"The console can't edit {name} as it is written in garage.toml"))
     return edited
 
 

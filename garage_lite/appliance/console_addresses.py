@@ -18,6 +18,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.errors import CannotListen, ConfigError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.address import parse_address, without_scheme
 from garage_lite.web.console.listener import ConsoleListeners
 
@@ -62,7 +63,7 @@ async def open_console(
                 address = str(parse_address(without_scheme(text)))
                 await stop.enter_async_context(listeners.listen(address))
             except ValueError as error:
-                raise ConfigError(f"{text}: {error}") from error
+                raise ConfigError(said(t"{text}: {error:message}")) from error
             except CannotListen as error:
                 if not opened:
                     raise

@@ -16,7 +16,7 @@ from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mounts import MEMORY, storage_of
 from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.sources.mounts import known_mounts
@@ -68,8 +68,9 @@ def _check_new_places(
     if plan.target not in data_dirs:
         _check_outside_nodes(host, plan.target, allowed=[real_metadata])
     elif changes_config and plan.target not in usable:
-        why = "{path} can't take the data."
-        raise DataDirError(coded("disk.job.bad_target", why, path=plan.target))
+        raise DataDirError(
+            coded("disk.job.bad_target", t"{plan.target} can't take the data.", names="path")
+        )
     _check_outside_nodes(host, plan.new_metadata, allowed=node_dirs)
 
     old_storage = _storage_by_path(host, _old_places(plan, metadata))
@@ -114,8 +115,12 @@ def _refuse_move_into_memory(old: StorageByPath, new: StorageByPath) -> None:
         return
     for path, storage in new.items():
         if MEMORY in storage:
-            why = "{path} is in memory, so a restart would lose its files. Choose a disk."
-            raise DataDirError(coded("replace.memory", why, path=path))
+            raise DataDirError(
+                coded(
+                    "replace.memory",
+                    t"{path} is in memory, so a restart would lose its files. Choose a disk.",
+                )
+            )
 
 
 def _raise_doubt(doubt: str | None) -> None:
@@ -135,8 +140,13 @@ def _check_outside_nodes(host: Host, new: str, allowed: Sequence[str]) -> None:
     path = host.resolve(new or "/")
     while (path := parent_of(path)) != "/":
         if path not in allowed and _is_nodes(host, path):
-            text = "{path} is inside {other}, which holds a node's files. Choose another folder."
-            raise DataDirError(coded("replace.inside_node", text, path=new, other=path))
+            raise DataDirError(
+                coded(
+                    "replace.inside_node",
+                    t"{new} is inside {path}, which holds a node's files. Choose another folder.",
+                    names="path other",
+                )
+            )
 
 
 def _other_node(host: Host, folder: str, own: Sequence[str]) -> str | None:
@@ -146,8 +156,11 @@ def _other_node(host: Host, folder: str, own: Sequence[str]) -> str | None:
         for child in children[:_FOLDERS_MAX]:
             for path in (child[:-1], child + METADATA, child + DATA):
                 if not any(is_within(each, child) for each in own) and _is_nodes(host, path):
-                    text = "{path} contains {other}, which holds another node's files."
-                    return coded("replace.around_node", text, path=folder, other=path)
+                    return coded(
+                        "replace.around_node",
+                        t"{folder} contains {path}, which holds another node's files.",
+                        names="path other",
+                    )
     return None
 
 
@@ -165,11 +178,11 @@ def _own_backup(host: Host, metadata: str, old: StorageByPath, new: StorageByPat
 
 
 def _beside_backup(path: str, backup: str) -> str:
-    text = (
-        "{path} is on the disk with the backup in {backup}. If that disk failed, you would"
-        " lose both the files and that backup."
+    return coded(
+        "replace.backup_disk",
+        t"{path} is on the disk with the backup in {backup}. If that disk failed, you would lose"
+        t" both the files and that backup.",
     )
-    return coded("replace.backup_disk", text, path=path, backup=backup)
 
 
 def new_folder(host: Host, text: str, plan: DiskPlan) -> str:
@@ -195,11 +208,17 @@ def _doubt(host: Host, plan: DiskPlan, folder: str, appliance: str) -> str | Non
         return None
     is_offered = bool(appliance) and folder == host.resolve(own_storage(appliance))
     if mount == "/" and not is_offered and not own_names(host.files, folder):
-        text = "{path} is an empty folder on the system disk. Is the new disk mounted there?"
-        return coded("replace.system_disk", text, path=folder)
+        return coded(
+            "replace.system_disk",
+            t"{folder} is an empty folder on the system disk. Is the new disk mounted there?",
+            names="path",
+        )
     if is_same:
-        text = "{path} is on the same file system as {disk}. Name a folder on the new disk."
-        return coded("replace.old_disk", text, path=folder, disk=plan.disk)
+        return coded(
+            "replace.old_disk",
+            t"{folder} is on the same file system as {plan.disk}. Name a folder on the new disk.",
+            names="path disk",
+        )
     if mount != "/" and (backups := search(host.files, mount)):
         return _beside_backup(folder, backups[0].path)
     return None
@@ -224,6 +243,11 @@ def _check_writable(host: Host, new: str) -> None:
 
 
 def unwritable(path: str, error: OSError) -> DataDirError:
-    text = "{path} can't be written to: {why}. Check its disk, and that the node's user owns it."
     why = error.strerror or str(error)
-    return DataDirError(coded("replace.unwritable", text, path=path, why=why))
+    return DataDirError(
+        coded(
+            "replace.unwritable",
+            t"{path} can't be written to: {why:message}. Check its disk, and that the node's user"
+            t" owns it.",
+        )
+    )

@@ -43,7 +43,7 @@ from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.ports import Files
 from garage_lite.core.records import unpack
 from garage_lite.core.tasks import in_background, wait_for_event
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import METALOG
@@ -164,12 +164,24 @@ class DiskJobRunner:
         if self.job is not None and self.job.is_running:
             raise _busy()
         if plan.is_missing and not is_gone:
-            text = "The disk of {path} can't be read. Connect it, or confirm that it is gone."
-            raise DataDirError(coded("disk.job.unavailable", text, path=plan.data))
+            raise DataDirError(
+                coded(
+                    "disk.job.unavailable",
+                    t"The disk of {plan.data} can't be read. Connect it, or confirm that it is"
+                    t" gone.",
+                    names="path",
+                )
+            )
         # The node judges a disk that it is emptying.
         if is_gone and plan.data and not (plan.is_missing or await self._is_begun(plan)):
-            text = "The disk of {path} is not gone. Remove it normally, which copies its data."
-            raise DataDirError(coded("disk.job.not_gone", text, path=plan.data))
+            raise DataDirError(
+                coded(
+                    "disk.job.not_gone",
+                    t"The disk of {plan.data} is not gone. Remove it normally, which copies its"
+                    t" data.",
+                    names="path",
+                )
+            )
 
     async def check(self, plan: DiskPlan, *, is_gone: bool, force: bool) -> None:
         """Refuse a job that must not begin. Checks of the disks belong in `check_plan`."""
@@ -477,7 +489,7 @@ class DiskJobRunner:
             if not job.awaited:
                 return
             await self._pause()
-        raise DataDirError(f"{job.awaited} is gone. Was its disk unplugged?")
+        raise DataDirError(said(t"{job.awaited} is gone. Was its disk unplugged?"))
 
     async def _empty(self, job: DiskJob) -> None:
         """Follow the node's own job, which continues by itself after a restart."""
@@ -575,9 +587,9 @@ def _record_older_metadata(host: Host, rollback: Rollback) -> None:
     raise DataDirError(
         coded(
             "replace.no_old_metadata",
-            "The old metadata is not at {path}, or its disk is not writable. Connect and mount the"
-            " old disk, and try again.",
-            path=old,
+            t"The old metadata is not at {old}, or its disk is not writable. Connect and mount the"
+            t" old disk, and try again.",
+            names="path",
         )
     )
 

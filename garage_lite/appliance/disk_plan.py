@@ -23,7 +23,7 @@ from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.disk.moved_metadata import UNFINISHED_NAME, moved_to, refuse_moved_metadata
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host, is_within, nearest_existing, parent_of
 from garage_lite.units import format_size
@@ -108,9 +108,9 @@ def _require_metadata(host: Host, metadata: str) -> None:
         raise DataDirError(
             coded(
                 "replace.no_metadata",
-                "The node's metadata is not at {path}. Connect its disk. If that disk is lost, set"
-                " the node up again from a backup or its recovery kit.",
-                path=metadata,
+                t"The node's metadata is not at {metadata}. Connect its disk. If that disk is"
+                t" lost, set the node up again from a backup or its recovery kit.",
+                names="path",
             )
         )
 
@@ -169,9 +169,9 @@ def _old_data(host: Host, old: str, metadata: str, listed: Sequence[str]) -> str
         raise DataDirError(
             coded(
                 "replace.unknown",
-                "{path} does not name one of this node's directories, which are {paths}.",
-                path=old[:200],
-                paths=", ".join(dict.fromkeys([*listed, metadata])),
+                t"{old[:200]} does not name one of this node's directories, which are"
+                t" {', '.join(dict.fromkeys([*listed, metadata]))}.",
+                names="path paths",
             )
         )
     return matches[0]
@@ -196,15 +196,18 @@ def _target(host: Host, new: str, data: str, kept: Sequence[str]) -> str:
     target = new if new.endswith(f"/{DATA}") else f"{new.rstrip('/')}/{DATA}"
     for path in map(host.resolve, (new, target)):
         if data and is_within(path, host.resolve(data)):
-            raise DataDirError(coded("replace.same", "{path} is where the data is now.", path=new))
+            raise DataDirError(
+                coded("replace.same", t"{new} is where the data is now.", names="path")
+            )
         if path in real:
             return real[path]
     if not files.exists(f"{parent_of(target)}/."):  # A mistyped name must not fill the system disk.
         raise DataDirError(
             coded(
                 "replace.no_folder",
-                "{path} is not a folder. Mount the new disk, and name an existing folder on it.",
-                path=parent_of(target),
+                t"{parent_of(target)} is not a folder. Mount the new disk, and name an existing"
+                t" folder on it.",
+                names="path",
             )
         )
     if read_marker(files, target).marker or not is_unused(files, target):
@@ -215,7 +218,7 @@ def _target(host: Host, new: str, data: str, kept: Sequence[str]) -> str:
 
 def _occupied(path: str) -> DataDirError:
     return DataDirError(
-        coded("replace.occupied", "{path} already holds files. Choose another folder.", path=path)
+        coded("replace.occupied", t"{path} already holds files. Choose another folder.")
     )
 
 
@@ -270,7 +273,7 @@ def _metadata_beside(host: Host, data: str) -> str:
 def _check_new_metadata(host: Host, plan: DiskPlan) -> None:
     files, new = host.files, plan.new_metadata
     if is_within(host.resolve(new), host.resolve(plan.metadata)):
-        raise DataDirError(coded("replace.same", "{path} is where the data is now.", path=new))
+        raise DataDirError(coded("replace.same", t"{new} is where the data is now.", names="path"))
     is_unfinished = files.exists(f"{new}/{UNFINISHED_NAME}")
     if moved_to(files, plan.metadata) == new and (
         is_unfinished or files.exists(f"{new}/{METALOG}")
@@ -292,25 +295,24 @@ def no_room(path: str, needed: int, free: int) -> DataDirError:
     return DataDirError(
         coded(
             "replace.no_room",
-            "{path} has too little free space: {needed} are needed, and {free} are free.",
-            path=path,
-            needed=format_size(needed),
-            free=format_size(free),
+            t"{path} has too little free space: {format_size(needed)} are needed, and"
+            t" {format_size(free)} are free.",
+            names="path needed free",
         )
     )
 
 
 def faulty(path: str) -> DataDirError:
-    text = "{path} differs from what was written: its disk is faulty."
-    return DataDirError(coded("replace.faulty", text, path=path))
+    return DataDirError(
+        coded("replace.faulty", t"{path} differs from what was written: its disk is faulty.")
+    )
 
 
 def no_answer(path: str) -> DataDirError:
     return DataDirError(
         coded(
             "replace.no_answer",
-            "The disk of {path} has stopped answering. Check its cable, and try again.",
-            path=path,
+            t"The disk of {path} has stopped answering. Check its cable, and try again.",
         )
     )
 

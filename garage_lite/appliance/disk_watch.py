@@ -24,7 +24,7 @@ from garage_lite.core.health.disks import STALL_SECONDS
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.node import METALOG
 from garage_lite.system import exit_now
 
@@ -69,15 +69,22 @@ class DiskWatch:
             self._awaited = (metadata_dir,)
             if not isinstance(error, TimeoutError):
                 raise
-            text = "The disk of {path} is not responding."
-            raise DataDirError(coded("disk.not_responding", text, path=metadata_dir)) from None
+            raise DataDirError(
+                coded(
+                    "disk.not_responding",
+                    t"The disk of {metadata_dir} is not responding.",
+                    names="path",
+                )
+            ) from None
 
     def _require(self, directory: str) -> None:
         if not self._holds_node(directory):
             check_directory(directory)
             raise DataDirError(
-                f"{directory} is empty: its disk is not connected or not mounted."
-                " Connect it, then try again"
+                said(
+                    t"{directory} is empty: its disk is not connected or not mounted. Connect it,"
+                    t" then try again"
+                )
             )
         # Unlike a lookup, these are not answered from the cache. Not every disk is told of a sync.
         can_sync_directory(directory)

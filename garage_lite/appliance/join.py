@@ -17,7 +17,7 @@ from garage_lite.core.net.mesh.join_client import (
 )
 from garage_lite.core.net.rpc.identity import load_or_create_node_key
 from garage_lite.core.ports import Entropy, Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.hello import PREVIOUS_VERSION
 from garage_lite.core.wire.pairing.invitation import Invitation
 from garage_lite.system import SystemClock
@@ -54,9 +54,11 @@ async def join_cluster(
 def _check_version(theirs: str) -> None:
     """Raise JoinFailed if this node could join, but would then refuse the inviting node."""
     if theirs and version_key(theirs) < version_key(PREVIOUS_VERSION):
-        text = (
-            "The inviting node runs version {theirs}, which is too old for this one. Ask its owner"
-            " to update their nodes to {version} or later. The invitation has not been used."
+        message = coded(
+            "join.too_old",
+            t"The inviting node runs version {theirs}, which is too old for this one. Ask its"
+            t" owner to update their nodes to {PREVIOUS_VERSION} or later. The invitation has not"
+            t" been used.",
+            names="theirs version",
         )
-        message = coded("join.too_old", text, theirs=theirs, version=PREVIOUS_VERSION)
         raise JoinFailed(JoinFault.VERSION, message)

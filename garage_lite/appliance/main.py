@@ -73,7 +73,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.limits import KIB, STORAGE_LIMIT_BYTES_MIN
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.node import Node
 from garage_lite.outgoing.settings import use_settings
@@ -355,7 +355,7 @@ class Appliance:
         progress = self._console_listeners.console.progress
         was_set_up = progress is not None and progress.state is WizardState.DONE
         if was_set_up and self.alerts.dispatcher.destinations.channels:
-            return Phase.FAILED, f"The configuration file {self._config_path} is missing."
+            return Phase.FAILED, said(t"The configuration file {self._config_path} is missing.")
         return Phase.NOT_SET_UP, ""
 
     async def is_alive(self) -> None:
@@ -549,7 +549,9 @@ class Appliance:
             make_directory_durably(self._files, metadata_dir)
             await asyncio.to_thread(self._write_config, text, f"{CONFIG_NAME}.draft")
         except OSError as error:
-            raise DataDirError(f"can't write to {plan.path}: {error.strerror}") from error
+            raise DataDirError(
+                said(t"can't write to {plan.path}: {error.strerror:message}")
+            ) from error
         secret_file = f"{metadata_dir}/rpc_secret"
         if plan.join or plan.kit is not None:
             with locked(metadata_dir):

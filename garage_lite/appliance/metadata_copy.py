@@ -56,7 +56,7 @@ from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME
 from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import File, OpenMode
 from garage_lite.core.table.specs import SUFFIX_BYTES
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host, User, nearest_existing, parent_of
 from garage_lite.system import pause
@@ -231,7 +231,9 @@ class MetadataCopy:
             elif self._host.resolve(old) != old:
                 raise DataDirError(
                     coded(
-                        "replace.link", "{path} is a symbolic link, which can't be moved.", path=old
+                        "replace.link",
+                        t"{old} is a symbolic link, which can't be moved.",
+                        names="path",
                     )
                 )
             else:
@@ -315,12 +317,12 @@ class MetadataCopy:
             lost |= self._open()
         self.lost = sorted(originals.get(path, path) for path in lost)
         if lost and not self._accepts_loss:
+            paths = ", ".join(self.lost[:3]) + (", …" if len(lost) > 3 else "")
             raise DataDirError(
                 coded(
                     "replace.incomplete",
-                    "Parts of {paths} can be neither read nor repaired. Nothing was changed. Check"
-                    " the disk's cable and power supply, and try again.",
-                    paths=", ".join(self.lost[:3]) + (", …" if len(lost) > 3 else ""),
+                    t"Parts of {paths} can be neither read nor repaired. Nothing was changed."
+                    t" Check the disk's cable and power supply, and try again.",
                 )
             )
 
@@ -404,11 +406,12 @@ class MetadataCopy:
                     raise DataDirError(
                         coded(
                             "replace.unusable",
-                            "So little of the metadata in {path} could be read that the node would"
-                            " not start on the copy. Nothing was changed. Check the disk's cable"
-                            " and power supply, and try again. If the errors stay, restore a"
-                            " backup, as the manual's Recovery page explains.",
-                            path=self._plan.metadata,
+                            t"So little of the metadata in {self._plan.metadata} could be read"
+                            t" that the node would not start on the copy. Nothing was changed."
+                            t" Check the disk's cable and power supply, and try again. If the"
+                            t" errors stay, restore a backup, as the manual's Recovery page"
+                            t" explains.",
+                            names="path",
                         )
                     )
 

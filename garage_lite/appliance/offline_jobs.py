@@ -22,6 +22,7 @@ from garage_lite.core.disk.fs.lock import locked
 from garage_lite.core.errors import Conflict, DataDirError
 from garage_lite.core.findings import Severity
 from garage_lite.core.records import stored
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -132,7 +133,7 @@ class JobRunner:
         markers = (f"{each.path}/{MARKER_NAME}" for each in config.data_dir)
         for path in (f"{config.metadata_dir}/{METALOG}", *markers):
             if not self._host.files.exists(path):
-                raise DataDirError(f"{path} is gone. Was its disk unplugged?")
+                raise DataDirError(said(t"{path} is gone. Was its disk unplugged?"))
         return config
 
     def _repair(self, job: OfflineJob, check_canceled: Callable[[], None]) -> None:

@@ -29,7 +29,7 @@ from garage_lite.core.disk.fs.files import changed_ms, real_path
 from garage_lite.core.disk.fs.lock import is_locked
 from garage_lite.core.errors import ConfigError, Conflict
 from garage_lite.core.ports import Clock, Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -277,8 +277,12 @@ class OldDataKeeper:
         in_use = await asyncio.to_thread(self._in_use)
         for path in sorted(paths):
             if await self._ask(path, partial(_is_unused, in_use=in_use)) is not True:
-                text = "Nothing was deleted, because a node or an export uses {path}."
-                raise Conflict(coded("old_data.in_use", text, path=path))
+                raise Conflict(
+                    coded(
+                        "old_data.in_use",
+                        t"Nothing was deleted, because a node or an export uses {path}.",
+                    )
+                )
 
     async def _delete(self, node: Abandoned, paths: list[str]) -> None:
         assert self._deletion is not None

@@ -26,6 +26,7 @@ from garage_lite.core.health.kinds import ConditionKind
 from garage_lite.core.ports import Clock, Files
 from garage_lite.core.records import pack, stored, unpack
 from garage_lite.core.tasks import TaskSet
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.node import Node
 from garage_lite.privileged.client import PrivilegedClient
@@ -153,7 +154,7 @@ class Remounts:
         for name, history in self._histories.items():
             if history.has_metadata and history.stage is Stage.CHECKING:
                 path = self._path(name)
-                return f"The disk at {path} is being checked after errors. Leave it connected"
+                return said(t"The disk at {path} is being checked after errors. Leave it connected")
         return ""
 
     async def start_requested(self) -> None:
@@ -253,7 +254,9 @@ class Remounts:
             return
         history, observed = self._history(name), self._observed()
         if not history.may_check:
-            await self._give_up(name, f"it has already been checked {CHECKS_MAX} times recently")
+            await self._give_up(
+                name, said(t"it has already been checked {CHECKS_MAX} times recently")
+            )
         elif (name in observed or history.stage is Stage.UNMOUNTED) and (
             not self._box.is_working_offline
         ):

@@ -18,6 +18,7 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import key_from_seed, restore_node_key
 from garage_lite.core.ports import Files
 from garage_lite.core.store.keyring.key_file import add_to_key_file
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 
 
@@ -43,10 +44,12 @@ def restore_node(config: Config, kit: RecoveryKit, files: Files) -> RestoreResul
     directory = config.metadata_dir
     if files.exists(f"{directory}/metalog"):
         raise NodeIsThere(
-            f"{directory} already holds a node's metadata, and a recovery kit is only for a node"
-            " that has lost it. Start that node without the kit. Do not delete the metadata: the"
-            " kit cannot replace it. If only the cluster key is lost, start the node and run"
-            " `garage-lite cluster-key import`"
+            said(
+                t"{directory} already holds a node's metadata, and a recovery kit is only for a"
+                t" node that has lost it. Start that node without the kit. Do not delete the"
+                t" metadata: the kit cannot replace it. If only the cluster key is lost, start the"
+                t" node and run `garage-lite cluster-key import`"
+            )
         )
     if config.rpc_secret is not None and config.rpc_secret.hex() != kit.rpc_secret:
         raise NodeIsThere(
@@ -86,5 +89,7 @@ def _adopt(files: Files, path: str, node: str) -> bool:
             return False
         replace_whole(files, path, MARKER_NAME, b"")
     except OSError as error:
-        raise DataDirError(f"can't take over the blocks in {path}: {error.strerror}") from error
+        raise DataDirError(
+            said(t"can't take over the blocks in {path}: {error.strerror:message}")
+        ) from error
     return True

@@ -18,7 +18,7 @@ from garage_lite.core.errors import ConfigError, DataDirError
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.system import environment
 from garage_lite.web.console.state.machine import Addresses
 
@@ -73,15 +73,14 @@ class SettingsFile:
         is_ours = self._marked_by(added) in own  # it was this node's data disk before
         is_new = is_unused(self._files, added) and not self._files.exists(f"{path}/{METADATA}")
         if not (is_ours or is_new):
-            raise DataDirError(f"{path} holds the data of another node")
+            raise DataDirError(said(t"{path} holds the data of another node"))
         if is_ours and state_of(marker_id(added, self._marker(added)).hex()) is DiskState.EMPTIED:
             raise DataDirError(
                 coded(
                     "replace.emptied",
-                    "{path} holds old data that the node has moved away. If files are missing, keep"
-                    " it: remove the missing disk first, and then add this one. Otherwise erase"
-                    " the disk to use it again.",
-                    path=path,
+                    t"{path} holds old data that the node has moved away. If files are missing,"
+                    t" keep it: remove the missing disk first, and then add this one. Otherwise"
+                    t" erase the disk to use it again.",
                 )
             )
         if is_new:
@@ -116,7 +115,7 @@ class SettingsFile:
         try:
             return (read_whole(self._files, self.path, _BYTES_MAX) or b"").decode()
         except UnicodeDecodeError as error:
-            raise ConfigError(f"{self.path} is not saved as UTF-8") from error
+            raise ConfigError(said(t"{self.path} is not saved as UTF-8")) from error
 
     def replace(self, text: str) -> None:
         """Replace the file, but only by one that the node accepts. This blocks."""

@@ -11,6 +11,7 @@ from typing import Any, Final
 from garage_lite.config.schema import ROOT_KEYS, parse_config, parse_section
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.limits import MIB
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import TextError, unquote
 from garage_lite.outgoing.settings import OutgoingSettings, parse_exception, use_settings
 lazy from garage_lite.outgoing.trust import certificates_in
@@ -45,7 +46,7 @@ def outgoing_settings(values: Mapping[str, Any], environ: Mapping[str, str]) -> 
             pem = _read_certificates(path)
         except (OSError, ValueError) as error:
             why = getattr(error, "strerror", None) or error
-            problem = f"The file {path} of outgoing_ca_file can't be used: {why}"
+            problem = said(t"The file {path} of outgoing_ca_file can't be used: {why:message}")
     return OutgoingSettings(chosen["outgoing_proxy"], exceptions, pem, problem)
 
 

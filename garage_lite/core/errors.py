@@ -41,7 +41,7 @@ STATED_CODES: Final[dict[str, type[GarageLiteError]]] = {}
 class GarageLiteError(Exception):
     """Root. `message` is one plain sentence fit for the person who asked.
 
-    Give a new error a message from `core.text.coded`, so that it can be translated.
+    Make a message with values by `said` of `core.text.message`, so that it can be translated.
     """
 
     code = "GarageLiteError"
@@ -63,7 +63,7 @@ class GarageLiteError(Exception):
     @property
     def message(self) -> str:
         text = self.args[0]
-        return text if isinstance(text, str) else str(text)  # str() would drop a message's code
+        return text if isinstance(text, str) else str(text)  # str() would drop a template
 
 
 class CallerError(GarageLiteError):

@@ -12,9 +12,10 @@ Unknown fields are kept, because a newer release may have written them during a 
 record that has some is an instance of a subclass that holds them, which `dataclasses.replace` and
 `_replace` preserve. It is equal to the same record without them.
 
-A `CodedText` is stored as its English text. The codes of a document's texts are in one member:
+A `MessageText` is stored as its English text. One member has the templates and the codes of a
+document's messages:
 
-    {"messageCodes": {"No space.": {"messageCode": "full", "values": {}}}, "error": "No space."}
+    {"messageCodes": {"/a is full.": {"parts": ["", "/a", " is full."]}}, "error": "/a is full."}
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from typing import Any, Final, NamedTuple, get_args, get_origin, get_type_hints
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.migrations.messages import CODES_MEMBER, json_members
-from garage_lite.core.text.coded import codes_in, with_codes
+from garage_lite.core.text.message import templates_in, with_templates
 
 _ALWAYS: Final = object()
 """Stands for the default of a field that is never left out."""
@@ -99,12 +100,13 @@ def unpack[R](kind: type[R], data: Any) -> R:
     return found
 
 
-def dumps(document: Any, indent: int | None = None) -> bytes:
-    """Return JSON that has bytes in hex, and the codes of the texts if `document` is a map."""
-    text = json.dumps(document, indent=indent, default=bytes.hex)
-    if isinstance(document, dict) and (codes := codes_in(document)):
+def dumps(document: Any, indent: int | None = None, *, sort_keys: bool = False) -> bytes:
+    """Return JSON that has bytes in hex, and the messages' templates if `document` is a map."""
+    text = json.dumps(document, indent=indent, default=bytes.hex, sort_keys=sort_keys)
+    if isinstance(document, dict) and (codes := templates_in(document)):
+        first = min(document) if sort_keys else next(iter(document))
         # 0.6.0 finds the codes only under a duplicate of the first name, not in CODES_MEMBER.
-        text = f"{json.dumps({next(iter(document)): codes})[:-1]}, {text[1:]}"
+        text = f"{json.dumps({first: codes})[:-1]}, {text[1:]}"
     return text.encode()
 
 
@@ -113,7 +115,7 @@ def loads(content: bytes | str) -> Any:
     document = json.loads(content, object_pairs_hook=json_members)
     if isinstance(document, dict) and CODES_MEMBER in document:
         codes = document.pop(CODES_MEMBER)
-        return with_codes(document, codes)
+        return with_templates(document, codes)
     return document
 
 

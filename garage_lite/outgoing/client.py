@@ -18,6 +18,7 @@ import aiohttp
 from yarl import URL
 
 from garage_lite import __version__
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.failures import ProxyFailed, proxy_failure, proxy_refusal
 from garage_lite.outgoing.settings import Proxy, current_settings, parse_proxy
 from garage_lite.outgoing.trust import Trust, shared_trust
@@ -55,7 +56,7 @@ def environment_route(scheme: str, host: str, port: int) -> Proxy | None:
         # urllib ignores the proxy's scheme.
         return parse_proxy(re.sub(r"^\w+://", "", url), 443 if scheme == "https" else 80)
     except ValueError as error:
-        raise ProxyFailed(f"{scheme.upper()}_PROXY is not valid: {error}") from None
+        raise ProxyFailed(said(t"{scheme.upper()}_PROXY is not valid: {error:message}")) from None
 
 
 def new_session(

@@ -17,6 +17,7 @@ import aiohttp
 from aiohttp.http import HttpProcessingError
 from yarl import URL
 
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.settings import current_settings
 
 FAILURES: Final = (aiohttp.ClientError, HttpProcessingError, OSError)
@@ -54,8 +55,8 @@ def describe_failure(host: str, error: BaseException) -> str:
     """Return a sentence for the node's owner."""
     cause, reason = classify(error)
     if cause is Cause.TIMEOUT:
-        return f"{host} did not respond in time."
-    return f"{host} can't be reached: {reason}."
+        return said(t"{host} did not respond in time.")
+    return said(t"{host} can't be reached: {reason:message}.")
 
 
 def classify(error: BaseException) -> Failure:
@@ -95,16 +96,20 @@ def proxy_failure(proxy: URL, error: Exception) -> ProxyFailed | None:
     )
     if isinstance(error, aiohttp.ClientConnectorError) and not is_proxy:
         return None  # the handshake in the tunnel
-    return ProxyFailed(f"the proxy {_address(proxy)} failed: {classify(error).reason}")
+    return ProxyFailed(
+        said(t"the proxy {_address(proxy)} failed: {classify(error).reason:message}")
+    )
 
 
 def proxy_refusal(proxy: URL, status: int) -> ProxyFailed:
     address = _address(proxy)
     if status in (401, 407):
-        return ProxyFailed(f"the proxy {address} needs a valid username and password")
+        return ProxyFailed(said(t"the proxy {address} needs a valid username and password"))
     if status >= 500:
-        return ProxyFailed(f"the proxy {address} could not connect to it (HTTP status {status})")
-    return ProxyFailed(f"the proxy {address} refused the request (HTTP status {status})")
+        return ProxyFailed(
+            said(t"the proxy {address} could not connect to it (HTTP status {status})")
+        )
+    return ProxyFailed(said(t"the proxy {address} refused the request (HTTP status {status})"))
 
 
 def retry_after_seconds(headers: Mapping[str, str]) -> int:
@@ -159,9 +164,9 @@ def _certificate_reason(error: Exception) -> str:
     if code in _WRONG_NAME:
         return "its certificate is for another name"
     if code not in _UNKNOWN_ISSUER:
-        return f"its certificate is not valid ({detail})"
+        return said(t"its certificate is not valid ({detail})")
     advice = current_settings().ca_problem or (
         "If a private CA issued it, provide that CA's certificate, for example with the setting"
         " outgoing_ca_file"
     )
-    return f"its certificate is not trusted ({detail}). {advice}"
+    return said(t"its certificate is not trusted ({detail}). {advice:message}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
+from garage_lite.core.text.message import said
 from garage_lite.privileged.protocol import (
     CHECK_SECONDS_MAX,
     RESPONSE_BYTES_MAX,
@@ -34,7 +35,10 @@ class PrivilegedClient:
         except OSError as error:
             raise Refused(
                 "absent",
-                f"can't connect to the privileged service at {self.path}: {error.strerror}",
+                said(
+                    t"can't connect to the privileged service at {self.path}:"
+                    t" {error.strerror:message}"
+                ),
             ) from error
         extra_seconds = CHECK_SECONDS_MAX if operation == "check_file_system" else 0
         try:
@@ -43,10 +47,11 @@ class PrivilegedClient:
                 await writer.drain()
                 return read_response(await reader.readline())
         except TimeoutError as error:
-            raise Refused("failed", f"{operation} timed out") from error
+            raise Refused("failed", said(t"{operation} timed out")) from error
         except (OSError, ValueError) as error:  # ValueError: the line exceeds the limit
             raise Refused(
-                "failed", f"the connection to the privileged service was lost: {error}"
+                "failed",
+                said(t"the connection to the privileged service was lost: {error:message}"),
             ) from error
         finally:
             writer.close()

@@ -9,6 +9,7 @@ import os
 import subprocess
 from typing import Final, NamedTuple, Protocol
 
+from garage_lite.core.text.message import said
 from garage_lite.privileged.protocol import Refused
 
 _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -83,7 +84,7 @@ class LocalSystem:
     def run(self, *words: str, given: str = "", seconds: float = 60) -> CommandResult:
         key, pipe = (words[0], words[-1]), subprocess.PIPE
         if (earlier := self._stuck.get(key)) is not None and earlier.poll() is None:
-            raise Refused("failed", f"{words[0]} does not respond")
+            raise Refused("failed", said(t"{words[0]} does not respond"))
         self._stuck.pop(key, None)
         try:
             process = subprocess.Popen(
@@ -97,12 +98,12 @@ class LocalSystem:
                 env={"PATH": self._path, "LC_ALL": "C.UTF-8"},
             )
         except FileNotFoundError as error:
-            raise Refused("missing", f"{words[0]} is not installed") from error
+            raise Refused("missing", said(t"{words[0]} is not installed")) from error
         try:
             output, stderr = process.communicate(given, seconds)
         except subprocess.TimeoutExpired as error:
             self._abandon(key, process)
-            raise Refused("failed", f"{words[0]} took longer than {seconds:.0f} s") from error
+            raise Refused("failed", said(t"{words[0]} took longer than {seconds:.0f} s")) from error
         return CommandResult(process.returncode, output, stderr.strip())
 
     def _abandon(self, key: tuple[str, str], process: subprocess.Popen[str]) -> None:

@@ -15,6 +15,7 @@ from hashlib import blake2b
 from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.smart import findings_of
+from garage_lite.core.text.message import said
 from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.protocol import HostDisk, Refused
 
@@ -112,11 +113,11 @@ class Disks:
         found = self._require_unused(id)
         name = found["name"]
         if found["ro"]:
-            raise Refused("read_only", f"{name} can't be written to")
+            raise Refused("read_only", said(t"{name} can't be written to"))
         if confirmation != name and not self._is_empty(found):
             raise Refused(
                 "unconfirmed",
-                f"{name} contains data, and erasing it was not confirmed with its name",
+                said(t"{name} contains data, and erasing it was not confirmed with its name"),
             )
         log.warning("Formatting %s: %s, %d bytes", name, found["model"] or "?", found["size"])
         uuid = self.system.new_uuid()
@@ -142,7 +143,7 @@ class Disks:
         """
         found = self._require_unused(id)
         if not _is_ours(found):
-            raise Refused("foreign", f"{found['name']} was not formatted by Garage Lite")
+            raise Refused("foreign", said(t"{found['name']} was not formatted by Garage Lite"))
         self._refuse_copy(found)
         path = self._mount(found["uuid"])
         if self.system.owner(path) != self.owner.uid:  # user ids differ between installations
@@ -161,7 +162,7 @@ class Disks:
         found = self._require_unused(id)
         part = _reusable_part(found)
         if part is None:
-            raise Refused("foreign", f"{found['name']} has no ext4, btrfs or xfs file system")
+            raise Refused("foreign", said(t"{found['name']} has no ext4, btrfs or xfs file system"))
         self._refuse_copy(part)
         path = self._mount(part["uuid"], part["fstype"])
         self.make_folder(f"{path}/{FOLDER}", has_owners=True)
@@ -212,15 +213,15 @@ class Disks:
         for disk in self.list_devices():
             for other in device_tree(disk):
                 if other["uuid"] == part["uuid"] and other["name"] != part["name"]:
-                    raise Refused("copy", f"{part['name']} is a copy of {other['name']}")
+                    raise Refused("copy", said(t"{part['name']} is a copy of {other['name']}"))
 
     def _require_unused(self, id: str) -> Mapping[str, Any]:
         """Return the disk if it is still present and unused. Raises Refused otherwise."""
         found = next((each for each in self.list_devices() if _id(each) == id), None)
         if found is None:
-            raise Refused("changed", f"the disk {id} is no longer connected")
+            raise Refused("changed", said(t"the disk {id} is no longer connected"))
         if self._is_used(found):
-            raise Refused("in_use", f"{found['name']} is in use")
+            raise Refused("in_use", said(t"{found['name']} is in use"))
         return found
 
     def _path(self, uuid: str) -> str:

@@ -11,6 +11,7 @@ import logging
 import re
 from typing import Final, NamedTuple
 
+from garage_lite.core.text.message import said
 from garage_lite.privileged.disks import MOUNT_SECONDS_MAX, UNITS, Disks, systemd_escape
 from garage_lite.privileged.protocol import CHECK_SECONDS_MAX, CheckResult, Refused
 
@@ -105,7 +106,7 @@ class FileSystems:
             return
         if not result.status and not self._mount(mount):  # It is also mounted elsewhere.
             self._mount_read_only(mount)
-        raise Refused("in_use", f"{mount.path} is in use")
+        raise Refused("in_use", said(t"{mount.path} is in use"))
 
     def _require_readable(self, mount: _Mount) -> None:
         argv = ("dd", f"if={mount.device}", "of=/dev/null", "bs=1M", "count=4", "iflag=direct")
@@ -120,8 +121,8 @@ class FileSystems:
         text = self._system.read(f"{UNITS}/{unit}")
         fields = dict(re.findall(r"^(What|Type|Options)=(.+)$", text, re.MULTILINE))
         if not text.startswith("# Made by Garage Lite") or len(fields) < 3:
-            raise Refused("foreign", f"{path} was not mounted by Garage Lite")
+            raise Refused("foreign", said(t"{path} was not mounted by Garage Lite"))
         if fields["Type"] not in _CHECKED | _SELF_CHECKING:
-            raise Refused("foreign", f"{fields['Type']} can't be checked automatically")
+            raise Refused("foreign", said(t"{fields['Type']} can't be checked automatically"))
         options = ",".join(each for each in fields["Options"].split(",") if each != "nofail")
         return _Mount(path, unit, fields["What"], fields["Type"], options)

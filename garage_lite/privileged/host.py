@@ -7,6 +7,7 @@ import logging
 from typing import Final
 
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import said
 from garage_lite.core.text.wifi import with_network
 from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.disks import UNITS
@@ -135,7 +136,7 @@ class HostControl:
         try:
             return self._system.read(path)
         except OSError as error:  # A damaged card is when the rest of the report is needed.
-            return f"{path} can't be read: {error.strerror}\n"
+            return said(t"{path} can't be read: {error.strerror:message}\n")
 
     def shut_down(self, action: str) -> None:
         """Shut down in order, stopping services first. `action` is "reboot" or "poweroff". Raises

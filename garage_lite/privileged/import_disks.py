@@ -10,6 +10,7 @@ import threading
 from contextlib import ExitStack
 from typing import Any, Final
 
+from garage_lite.core.text.message import said
 from garage_lite.privileged.disks import LABEL as DATA_LABEL
 from garage_lite.privileged.disks import UNITS, Disks, device_tree
 from garage_lite.privileged.folder_reader import FolderReader
@@ -57,7 +58,7 @@ class ImportDisks:
         """Return the secret of a new reader, and whether the disk's journal is unfinished."""
         found = [each for each in self.all() if each.id == id]
         if len(found) != 1:
-            raise Refused("changed", f"the volume {id} is no longer connected")
+            raise Refused("changed", said(t"the volume {id} is no longer connected"))
         volume, device, path = found[0], f"/dev/{found[0].name}", self._mounts + id
         self._stop_reader(id)
         at, bits = _JOURNALS.get(volume.file_system, (0, 0))
@@ -75,7 +76,7 @@ class ImportDisks:
         with ExitStack() as unused:
             unused.push(reader.resources)
             if reader.is_empty():  # So is the mount point of a disk that was just unplugged.
-                raise Refused("failed", f"{volume.name} shows no files")
+                raise Refused("failed", said(t"{volume.name} shows no files"))
             unused.pop_all()
         thread = threading.Thread(target=reader.serve, name=_THREAD, daemon=True)
         thread.start()

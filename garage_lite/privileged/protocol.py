@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import restored
 
 SOCKET: Final = "/run/garage-lite-caretaker.socket"
 REQUEST_BYTES_MAX: Final = 4 * KIB
@@ -221,8 +222,8 @@ def read_response(line: bytes) -> Any:
         match json.loads(line):
             case {"done": value}:
                 return value
-            case {"refused": str() as code, "why": str() as why}:
-                raise Refused(code, why)
+            case {"refused": str() as code, "why": str() as why, **more}:
+                raise Refused(code, restored(why, more.get("whyCode")))
     except (ValueError, RecursionError) as error:
         raise Refused("failed", "the privileged service's response can't be read") from error
     raise Refused("failed", "the privileged service's response is malformed")

@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
-from garage_lite.core.text.coded import code_json
+from garage_lite.core.text.message import pack_templates, said, template_json
 from garage_lite.privileged.disks import Disks
 from garage_lite.privileged.file_systems import FileSystems
 from garage_lite.privileged.host import HostControl
@@ -61,7 +61,7 @@ def operation_handlers(
 
     def smart(drive: str, is_active: bool) -> list[object]:
         verdict, detail, model = read_smart(disks.system, drive, is_active)
-        return [verdict.value, detail, model, code_json(detail)]
+        return [verdict.value, detail, model, template_json(detail)]
 
     return {
         "list_disks": lambda: [disk._asdict() for disk in disks.all()],
@@ -156,14 +156,14 @@ class PrivilegedServer:
             response = {"done": self._dispatch(request)}
         except Refused as refused:
             log.warning("User %d, process %d: refused: %s", user, process, refused.message)
-            response = {"refused": refused.code, "why": refused.message}
+            response = pack_templates({"refused": refused.code, "why": refused.message})
         client.sendall(encode_line(response))
 
     def _start_thread(self, client: socket.socket, request: PrivilegedRequest) -> None:
         named = request.arguments
         subject = named.get("drive") or named.get("volume") or named["mount"]
         if subject in self._waiting or len(self._waiting) >= THREADS_MAX:
-            raise Refused("busy", f"an earlier request for {subject} has not ended")
+            raise Refused("busy", said(t"an earlier request for {subject} has not ended"))
         arguments = (client.dup(), request, subject)
         self._waiting.add(subject)
         threading.Thread(target=self._serve_in_thread, args=arguments, daemon=True).start()
@@ -176,7 +176,7 @@ class PrivilegedServer:
                 response = {"done": self._dispatch(request)}
             except Refused as refused:
                 log.warning("%s: refused: %s", request.redacted(), refused.message)
-                response = {"refused": refused.code, "why": refused.message}
+                response = pack_templates({"refused": refused.code, "why": refused.message})
             self._waiting.discard(subject)
             try:
                 client.sendall(encode_line(response))
@@ -190,7 +190,7 @@ class PrivilegedServer:
             raise
         except Exception as error:
             log.exception("%s failed", request.operation)
-            raise Refused("failed", f"{request.operation}: {error}") from error
+            raise Refused("failed", said(t"{request.operation}: {error:message}")) from error
 
 
 def _read_line(client: socket.socket, descriptors: list[int]) -> bytes:

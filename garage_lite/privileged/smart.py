@@ -10,7 +10,7 @@ import re
 from typing import Any, Final
 
 from garage_lite.core.health.smart import Reading, Verdict, reading_of
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.privileged.commands import HostSystem
 from garage_lite.privileged.protocol import Refused
 
@@ -37,7 +37,9 @@ def read_smart(system: HostSystem, drive: str, is_active: bool) -> Reading:
         names = [system.read(f"/sys/block/{drive}/device/{each}") for each in ("vendor", "model")]
         reading = _attempt(system, drive, is_active)
     except OSError as error:
-        why = coded("smart.not_run", "smartctl can't be run: {why}", why=str(error.strerror))
+        why = coded(
+            "smart.not_run", t"smartctl can't be run: {error.strerror:message}", names="why"
+        )
         return Reading(Verdict.UNKNOWN, why)
     if reading.verdict is not Verdict.WARNING and _VIRTUAL.search(" ".join([drive, *names])):
         return Reading(Verdict.UNKNOWN, coded("smart.virtual", "it is a virtual disk"))

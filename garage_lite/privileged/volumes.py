@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from hashlib import blake2b
 from typing import Any, Final
 
+from garage_lite.core.text.message import said
 from garage_lite.privileged.disks import (
     MOUNT_SECONDS_MAX,
     UNITS,
@@ -135,9 +136,9 @@ class Volumes:
     def _require(self, id: str) -> tuple[Volume, str]:
         found = [each for each in self._find() if each[0].id == id]
         if not found:
-            raise Refused("changed", f"the volume {id} is no longer connected")
+            raise Refused("changed", said(t"the volume {id} is no longer connected"))
         if found[1:]:
-            raise Refused("copy", f"{found[1][0].name} is a copy of {found[0][0].name}")
+            raise Refused("copy", said(t"{found[1][0].name} is a copy of {found[0][0].name}"))
         return found[0]
 
     def _find(self) -> list[tuple[Volume, str]]:

@@ -11,6 +11,7 @@ import socket
 from collections.abc import Sequence
 from typing import Final
 
+from garage_lite.core.text.message import said
 from garage_lite.privileged.protocol import (
     REQUEST_BYTES_MAX,
     Refused,
@@ -33,7 +34,10 @@ def request_bound_socket(service_path: str, host: str, port: int) -> int:
         except OSError as error:
             raise Refused(
                 "absent",
-                f"can't connect to the privileged service at {service_path}: {error.strerror}",
+                said(
+                    t"can't connect to the privileged service at {service_path}:"
+                    t" {error.strerror:message}"
+                ),
             ) from error
         try:
             with _new_socket(host) as wanted, connection.makefile("rb") as lines:
@@ -43,7 +47,9 @@ def request_bound_socket(service_path: str, host: str, port: int) -> int:
                 wanted.listen()
                 return wanted.detach()
         except OSError as error:
-            raise Refused("failed", f"the privileged service did not bind it: {error}") from error
+            raise Refused(
+                "failed", said(t"the privileged service did not bind it: {error:message}")
+            ) from error
 
 
 def _new_socket(host: str) -> socket.socket:

@@ -16,6 +16,7 @@ from aiohttp import web
 
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import CannotListen
+from garage_lite.core.text.message import said, without_period
 from garage_lite.node import Node
 from garage_lite.privileged.protocol import SOCKET, WEB_PORTS, Refused
 from garage_lite.privileged.web_ports import request_bound_socket
@@ -174,9 +175,9 @@ class PublicPorts:
                     raise
                 listener = await start(await self._privileged_socket(address, error))
         except CannotListen as error:
-            message = (
-                f"The node {error.message.rstrip('.')}. Free or permit that port, or change"
-                f" `{setting}` in the section [https] of the configuration."
+            message = said(
+                t"The node {without_period(error.message):message}. Free or permit that port, or"
+                t" change `{setting}` in the section [https] of the configuration."
             )
             if message != last_error:
                 log.error("%s", message)
@@ -196,7 +197,9 @@ class PublicPorts:
         except Refused as refused:
             if refused.code == "absent":
                 raise denied from None
-            raise CannotListen(f"can't listen on {address}: {refused.message}") from refused
+            raise CannotListen(
+                said(t"can't listen on {address}: {refused.message:message}")
+            ) from refused
         return f"{INHERITED_PREFIX}{number}"
 
     async def _open_https(self, service: HttpsService, address: str) -> HttpListener:

@@ -29,7 +29,7 @@ from garage_lite.core.health.smart import (
 )
 from garage_lite.core.ports import Files
 from garage_lite.core.tasks import TaskSet
-from garage_lite.core.text.coded import coded, restored
+from garage_lite.core.text.message import coded, restored
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.commands import LocalSystem
 from garage_lite.privileged.protocol import Refused, attached_volume

@@ -12,7 +12,7 @@ from typing import Final
 
 from garage_lite.context.node import NodeContext
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import shortened
 from garage_lite.services.alerts.operations import WithAlerts
 from garage_lite.services.auto_update.operations import WithUpdates
 from garage_lite.services.certificates.operations import WithHttps

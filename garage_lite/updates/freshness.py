@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 from garage_lite.updates import key
 from garage_lite.updates.feed import DAY_SECONDS, FEED_BYTES_MAX, Feed, Keys, day_of, keys_of
 from garage_lite.updates.manifest import version_key
@@ -61,8 +62,11 @@ def judge(feed: Feed, seen: Seen, installed: str, now_s: int | None) -> tuple[Se
     if offered < newest or (feed.is_plain and offered[1] < version_key(installed)):
         return seen, Stale(
             Staleness.OLDER,
-            f"The server sent an old list of releases (version {feed.version}, signed on"
-            f" {day_of(feed.signed_s)}), although a newer one exists. It may be hiding updates.",
+            said(
+                t"The server sent an old list of releases (version {feed.version}, signed on"
+                t" {day_of(feed.signed_s)}), although a newer one exists. It may be hiding"
+                t" updates."
+            ),
         )
     if offered > newest:
         newer = (max(feed.signed_s, seen.signed_s), feed.expires_s, feed.version)
@@ -70,8 +74,10 @@ def judge(feed: Feed, seen: Seen, installed: str, now_s: int | None) -> tuple[Se
     if now_s is not None and now_s >= seen.expires_s:
         return seen, Stale(
             Staleness.EXPIRED,
-            f"The list of releases expired on {day_of(seen.expires_s)}, so updates may be missing."
-            f" If today is not {day_of(now_s)}, correct this node's clock.",
+            said(
+                t"The list of releases expired on {day_of(seen.expires_s)}, so updates may be"
+                t" missing. If today is not {day_of(now_s)}, correct this node's clock."
+            ),
         )
     return seen, None
 

@@ -14,6 +14,7 @@ from garage_lite.core.disk.fs.atomic import NO_LINK_ERRNOS, copy_file, read_whol
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.text.message import said
 from garage_lite.updates.plan import RECORD_BYTES, UpdateRecord, decode, encode
 lazy from garage_lite.updates.manifest import Artifact
 
@@ -138,8 +139,10 @@ class UpdateDownload:
         free, needed = files.free_bytes(self._directory), product.size + SPARE_BYTES
         if free < needed:
             raise UpdateRefused(
-                f"The update needs {-(-needed // MIB)} MiB in {self._directory}, but only "
-                f"{free // MIB} MiB is free"
+                said(
+                    t"The update needs {-(-needed // MIB)} MiB in {self._directory}, but only"
+                    t" {free // MIB} MiB is free"
+                )
             )
         if files.exists(self._part):  # left by a power failure during an earlier download
             files.remove(self._part)
@@ -150,13 +153,13 @@ class UpdateDownload:
     def write(self, data: bytes) -> None:
         """Append data to the file. Raises UpdateRefused or OSError."""
         if self._written + len(data) > self._product.size:
-            raise UpdateRefused(f"{self._product.name} is larger than its signed size")
+            raise UpdateRefused(said(t"{self._product.name} is larger than its signed size"))
         try:
             self._file.write_at(self._written, [data])
         except OSError as error:
             if error.errno in _NO_SPACE:
                 raise UpdateRefused(
-                    f"The disk with {self._directory} is full; nothing was changed"
+                    said(t"The disk with {self._directory} is full; nothing was changed")
                 ) from error
             raise
         self._written += len(data)
@@ -168,12 +171,14 @@ class UpdateDownload:
         product, files = self._product, self._files
         if self._written < product.size:
             raise UpdateRefused(
-                f"{product.name} is incomplete: {self._written:,} of {product.size:,} bytes were "
-                "received. Download it again"
+                said(
+                    t"{product.name} is incomplete: {self._written:,} of {product.size:,} bytes"
+                    t" were received. Download it again"
+                )
             )
         if self._hash.hexdigest() != product.sha256:
             raise UpdateRefused(
-                f"{product.name} does not match its signature: it was modified or damaged"
+                said(t"{product.name} does not match its signature: it was modified or damaged")
             )
         self._make_executable(self._part)
         self._file.sync()

@@ -17,6 +17,7 @@ from typing import Final
 
 from garage_lite import __version__
 from garage_lite.core import optional
+from garage_lite.core.text.message import said
 from garage_lite.updates.install import Installation
 from garage_lite.updates.plan import StartupAction, UpdateRecord, startup_action
 from garage_lite.updates.program import (
@@ -171,7 +172,7 @@ class _Trial:
         healthy."""
         message = self._read_status(HEALTHY_SECONDS_MAX)
         if message is None:
-            return f"it did not start listening within {HEALTHY_SECONDS_MAX:.0f} s"
+            return said(t"it did not start listening within {HEALTHY_SECONDS_MAX:.0f} s")
         if message != HEALTHY:
             return message.decode("utf-8", "replace").strip() or "it exited during startup"
         self._is_serving = True

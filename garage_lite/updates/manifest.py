@@ -26,7 +26,7 @@ from nacl.signing import SigningKey, VerifyKey
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 MAGIC: Final = b"garage-lite update 1\n"
 HEADER_BYTES_MAX: Final = 16 * KIB
@@ -98,7 +98,7 @@ def version_key(version: str) -> tuple[list[int], int, int]:
     """
     match = _VERSION.fullmatch(version)
     if match is None:
-        raise UpdateRefused(f"{version!r} is not a valid version")
+        raise UpdateRefused(said(t"{version!r} is not a valid version"))
     numbers = [int(number) for number in match[1].split(".")]
     while numbers and not numbers[-1]:
         numbers.pop()
@@ -207,42 +207,45 @@ def select_artifact(head: UpdateHeader, installed: InstalledVersion) -> Artifact
     of_this_form = [each for each in manifest.products if each.form == installed.form]
     carried = next((each for each in manifest.products if each.name == head.embedded_name), None)
     if carried is not None and carried.arch != installed.arch:
-        raise UpdateRefused(f"This update is for {carried.arch}; this node needs {installed.arch}")
+        raise UpdateRefused(
+            said(t"This update is for {carried.arch}; this node needs {installed.arch}")
+        )
     if carried is not None and carried.form != installed.form:
         raise UpdateRefused(
-            f"{carried.name} is a different package type from the installed program"
+            said(t"{carried.name} is a different package type from the installed program")
         )
     for product in of_this_form:
         if product.arch == installed.arch and head.embedded_name in ("", product.name):
             return product
     there = ", ".join(sorted(each.arch for each in of_this_form)) or "no file of this package type"
-    raise UpdateRefused(f"This update has no file for {installed.arch}: it has {there}")
+    raise UpdateRefused(said(t"This update has no file for {installed.arch}: it has {there}"))
 
 
 def _check_versions(manifest: ReleaseManifest, installed: InstalledVersion) -> None:
     ours, theirs = version_key(installed.version), version_key(manifest.version)
     if theirs == ours:
-        raise UpdateRefused(f"Version {manifest.version} is installed already")
+        raise UpdateRefused(said(t"Version {manifest.version} is installed already"))
     if theirs < ours:
         raise UpdateRefused(
             coded(
                 "update.older",
-                "Version {version} is older than the installed {installed}",
-                version=manifest.version,
-                installed=installed.version,
+                t"Version {manifest.version} is older than the installed {installed.version}",
+                names="version installed",
             )
         )
     if manifest.format < installed.format:
         raise UpdateRefused(
             coded(
                 "update.older_format",
-                "Version {version} can't read this node's data, which has format {format}",
-                version=manifest.version,
-                format=installed.format,
+                t"Version {manifest.version} can't read this node's data, which has format"
+                t" {installed.format}",
+                names="version format",
             )
         )
     if manifest.reads > installed.format or ours < version_key(manifest.since):
         raise UpdateRefused(
-            f"Version {manifest.version} requires version {manifest.since} or newer, but this is "
-            f"{installed.version}: install an intermediate version first"
+            said(
+                t"Version {manifest.version} requires version {manifest.since} or newer, but this"
+                t" is {installed.version}: install an intermediate version first"
+            )
         )

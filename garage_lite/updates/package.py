@@ -15,6 +15,7 @@ from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 from garage_lite.updates.install import UpdateDownload
 from garage_lite.updates.manifest import (
     HEADER_BYTES_MAX,
@@ -68,7 +69,8 @@ def rolled_back(files: Files) -> tuple[str, str] | None:
     """Return the last version that was rolled back, and the reason. Raises OSError."""
     text = read_whole(files, f"{STATE_DIRECTORY}/failed", 64 * KIB) or b""
     version, _, why = text.decode("utf-8", "replace").partition("\n")
-    return (version.replace("~", ""), why.strip()[:300]) if why else None
+    cause, colon, details = why.strip()[:300].partition(": ")
+    return (version.replace("~", ""), said(t"{cause:message}{colon}{details}")) if why else None
 
 
 def copy_verified(
@@ -101,8 +103,10 @@ def _open_regular_file(path: str) -> IO[bytes]:
     try:
         descriptor = os.open(path, flags)
     except OSError as error:
-        raise UpdateRefused(f"No update is offered: {path}: {error.strerror}") from error
+        raise UpdateRefused(
+            said(t"No update is offered: {path}: {error.strerror:message}")
+        ) from error
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
-        raise UpdateRefused(f"{path} is not a regular file")
+        raise UpdateRefused(said(t"{path} is not a regular file"))
     return os.fdopen(descriptor, "rb")

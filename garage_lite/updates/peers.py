@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from garage_lite.core.errors import UpdateRefused
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.updates.manifest import version_key
 
 _VERSION_CHARS_MAX: Final = 64
@@ -59,21 +59,17 @@ def peer_problem(peers: Sequence[PeerVersion], version: str, since: str) -> str 
             return _update_or_shut_down(old, version, since)
         return coded(
             "update.old_peer",
-            "Version {version} needs {since} or newer on every node, but {name} last reported"
-            " {found}. Update that node, or remove it from the cluster.",
-            version=version,
-            since=since,
-            name=old.name,
-            found=str(old.version),
+            t"Version {version} needs {since} or newer on every node, but {old.name} last reported"
+            t" {str(old.version)}. Update that node, or remove it from the cluster.",
+            names="version since name found",
         )
     if unknown := next((peer for peer in peers if peer.version is None), None):
         return coded(
             "update.unknown_peer",
-            "Version {version} needs {since} or newer on every node, but the version of {name} is"
-            " unknown. Make sure that it is on and up to date, or remove it from the cluster.",
-            version=version,
-            since=since,
-            name=unknown.name,
+            t"Version {version} needs {since} or newer on every node, but the version of"
+            t" {unknown.name} is unknown. Make sure that it is on and up to date, or remove it"
+            t" from the cluster.",
+            names="version since name",
         )
     return None
 
@@ -88,10 +84,7 @@ def require_no_old_peer(peers: Sequence[PeerVersion], version: str, since: str) 
 def _update_or_shut_down(peer: PeerVersion, version: str, since: str) -> str:
     return coded(
         "update.old_connected_peer",
-        "Version {version} needs {since} or newer on every connected node, but {name} runs {found}."
-        " Update that node first, or shut it down.",
-        version=version,
-        since=since,
-        name=peer.name,
-        found=str(peer.version),
+        t"Version {version} needs {since} or newer on every connected node, but {peer.name} runs"
+        t" {str(peer.version)}. Update that node first, or shut it down.",
+        names="version since name found",
     )

@@ -16,6 +16,7 @@ from enum import Enum
 from typing import Final
 
 from garage_lite.core.records import dumps, loads, pack, stored, unpack
+from garage_lite.core.text.message import shortened
 
 TRIES_MAX: Final = 2
 """Number of trials that may be interrupted, for example by a power failure, before the update is
@@ -104,7 +105,7 @@ def trial_state(record: UpdateRecord | None, version: str, *, is_promoted: bool)
 
 def encode(record: UpdateRecord) -> bytes:
     """Encode a record as one sector."""
-    why = record.why[:_WHY_CHARS_MAX]
+    why = shortened(record.why, _WHY_CHARS_MAX)
     while len(text := dumps(pack(replace(record, why=why)))) >= RECORD_BYTES and why:
         why = why[:-20]  # JSON escapes each non-ASCII letter to 6 bytes.
     return text.ljust(RECORD_BYTES - 1) + b"\n"

@@ -14,6 +14,7 @@ lazy import subprocess
 from garage_lite.core.disk.fs.attributes import give_to, set_mode
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import UpdateLacksSpace, UpdateRefused
+from garage_lite.core.text.message import said
 from garage_lite.updates.install import Installation
 
 START_AGAIN: Final = 86
@@ -148,16 +149,22 @@ def require_runnable(path: str, version: str) -> None:
             [path, "--version"], env=settings, capture_output=True, text=True, timeout=START_SECONDS
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise UpdateRefused(f"The new version does not start on this machine: {error}") from error
+        raise UpdateRefused(
+            said(t"The new version does not start on this machine: {error:message}")
+        ) from error
     if NOT_UNPACKED in done.stderr:
         os.unlink(path)
         raise UpdateLacksSpace(
-            f"The new version needs another 48 MiB in /var/tmp or {os.path.dirname(path)} to"
-            " unpack itself; nothing was changed"
+            said(
+                t"The new version needs another 48 MiB in /var/tmp or {os.path.dirname(path)} to"
+                t" unpack itself; nothing was changed"
+            )
         )
     if done.stdout.split()[:2] != ["garage-lite", version]:
         output = (done.stderr or done.stdout).strip()[-300:] or f"exit status {done.returncode}"
-        raise UpdateRefused(f"The new version does not start on this machine: {output}")
+        raise UpdateRefused(
+            said(t"The new version does not start on this machine: {output:message}")
+        )
 
 
 def own_installation() -> Installation:
@@ -170,8 +177,10 @@ def require_replaceable() -> None:
     directory = own_installation().directory
     if not os.access(directory or "/", os.W_OK):
         raise UpdateRefused(
-            f"The node can't write to {directory}, where it is installed. Run this as "
-            "root on its machine: garage-lite update FILE"
+            said(
+                t"The node can't write to {directory}, where it is installed. Run this as root on"
+                t" its machine: garage-lite update FILE"
+            )
         )
 
 
@@ -208,8 +217,10 @@ def find_node_process(program: str) -> NodeProcess | None:
     first = [node for process, node in found.items() if parents[process] not in found]
     if len(first) > 1:
         raise UpdateRefused(
-            f"{len(first)} nodes run from {program}, and all of them would be updated: give each "
-            "its own copy of the program"
+            said(
+                t"{len(first)} nodes run from {program}, and all of them would be updated: give"
+                t" each its own copy of the program"
+            )
         )
     files = {node.file for node in found.values()} - {program}
     return first[0]._replace(file=files.pop() if files else program) if first else None

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import said
 from garage_lite.updates.feed import FEED_BYTES_MAX, is_feed
 from garage_lite.updates.install import UpdateDownload
 from garage_lite.updates.manifest import (
@@ -89,4 +90,4 @@ def _opened(name: str) -> contextlib.AbstractContextManager[Stream]:
     try:
         return open(name, "rb")
     except OSError as error:
-        raise UpdateRefused(f"{name} can't be read: {error.strerror}") from error
+        raise UpdateRefused(said(t"{name} can't be read: {error.strerror:message}")) from error

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from yarl import URL
 
 from garage_lite.core.errors import UpdateRefused
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.client import STALL_SECONDS, environment_route, new_session
 from garage_lite.outgoing.failures import FAILURES, describe_failure, host_of, without_secrets
 
@@ -35,11 +36,13 @@ class UrlStream:
             response = await stack.enter_async_context(session.get(URL(self._url, encoded=True)))
         except (*FAILURES, ValueError) as error:
             reason = describe_failure(host_of(self._url), error)
-            raise UpdateRefused(f"{shown} can't be read: {reason}") from None
+            raise UpdateRefused(said(t"{shown} can't be read: {reason:message}")) from None
         if not 200 <= response.status < 300:
             raise UpdateRefused(
-                f"The server responded to the request for {shown} with {response.status}"
-                f" {response.reason}"
+                said(
+                    t"The server responded to the request for {shown} with {response.status}"
+                    t" {response.reason:message}"
+                )
             )
         self._body = response.content
 
@@ -48,7 +51,7 @@ class UrlStream:
             return self._runner.run(self._body.read(size))
         except FAILURES as error:
             reason = describe_failure(host_of(self._url), error)
-            raise UpdateRefused(f"The download was interrupted: {reason}") from None
+            raise UpdateRefused(said(t"The download was interrupted: {reason:message}")) from None
 
 
 @contextlib.contextmanager

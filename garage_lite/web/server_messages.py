@@ -1,16 +1,14 @@
 """Translates the server's English messages, such as errors, for display.
 
-The APIs, logs and stored reports keep their English text. A message with a code
-(core/text/coded.py) is translated from locales/server/LANGUAGE-codes.json, whatever its wording.
+The APIs, logs and stored reports keep their English text. locales/server/LANGUAGE.json maps the
+template of each message (core/text/message.py) to its translation, both without the final period.
+`{}` stands for the next value. In a translation, `{1}` stands for the second value, and `{:n}`
+groups the digits of a number. A template that the catalog lacks stays English, so that a cause is
+never hidden.
 
-Other messages are matched by their wording. LANGUAGE.json maps each of them to its translation,
-both without the final period. `{}` stands for a value. Where the translation has `{*}` instead, the
-value is itself a message and is translated too. `{1}` accepts only a single word. Text that the
-catalog does not know stays English, so that a cause is never hidden.
-
-English has catalogs too, because the console says "box" and "space" where the APIs, commands and
-logs say "node" and "bucket". They list only the messages that need other words, and those that put
-such a message in parentheses. Only `console_message` uses them.
+English has a catalog too, because the console says "box" and "space" where the APIs, commands and
+logs say "node" and "bucket". It lists only the messages that need other words, and only
+`console_message` uses it.
 
 This is the only translator of such messages. The console's scripts get the translations of a
 response's messages together with that response (`messages_in`, `translations`).
@@ -18,51 +16,38 @@ response's messages together with that response (`messages_in`, `translations`).
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from pathlib import Path
 from typing import Final
 
-from garage_lite.core.text.coded import CodedText
+from garage_lite.core.text.message import MessageText, Value, as_message, filled
 
 DIRECTORY: Final = Path(__file__).parent / "locales" / "server"
-CHARACTERS_MAX: Final = 1500
-CLAUSES_MAX: Final = 50
-"""Longer messages are not translated by wording, which bounds the time that matching takes."""
 
 _MESSAGE_FIELD: Final = re.compile(
     r"(advice|errors?|failing|failure|lastRestartAttempt|message|problems?|progress|reason|refusal"
     r"|retrying|waiting|waitingFor|why)$",
     re.IGNORECASE,
 )
-"""The ends of the names of the fields in which the console shows messages without a code."""
+"""The ends of the names of the fields in which plain text is a message, and not a file's name."""
 _NEVER_MESSAGES: Final = frozenset({int, float, bool, type(None)})
 _NODE_ID_LENGTH: Final = 64
 _MESSAGE_VALUES: Final = ("reason", "why")
-"""The names of the values that are messages themselves."""
-_BREAK: Final = re.compile(r"[.:] ")
-_PLACEHOLDER: Final = re.compile(r"\{[*1]?\}")
-_VALUES: Final = {"{}": ".*?", "{*}": ".*?", "{1}": r"\S+"}
-_FIRST_VALUE: Final = "(?:(?![.:] ).)*?"
-"""A value at the start of a message must not include a preceding sentence or clause."""
+"""The names of the values of the console's texts that are messages."""
+_PLACEHOLDER: Final = re.compile(r"\{(?P<index>\d?)(?P<is_grouped>:n)?\}")
 _COMMAND: Final = re.compile(r"`(garage-lite [^`]*|[\w.*-]+)`")
 _QUOTES: Final = {"en": "“\\1”", "fr": "«\u00a0\\1\u00a0»"}
+_THOUSANDS: Final = {"en": ",", "fr": "\u202f"}
 
 
 @cache
 def catalog(language: str) -> dict[str, str]:
-    """Return the translations by English message, the most specific message first."""
-    found: dict[str, str] = json.loads((DIRECTORY / f"{language}.json").read_text("utf-8"))
-    return dict(sorted(found.items(), key=lambda entry: -len(entry[0].replace("{}", ""))))
-
-
-@cache
-def coded_catalog(language: str) -> dict[str, str]:
-    """Return the translations by code."""
-    return dict(json.loads((DIRECTORY / f"{language}-codes.json").read_text("utf-8")))
+    """Return the translations by template."""
+    return dict(json.loads((DIRECTORY / f"{language}.json").read_text("utf-8")))
 
 
 def translate_message(language: str, message: str) -> str:
@@ -73,16 +58,40 @@ def translate_message(language: str, message: str) -> str:
 
 def console_message(language: str, message: str) -> str:
     """Return `message` as the console says it, with quotation marks in place of backticks."""
-    if isinstance(message, CodedText) and message.code in coded_catalog(language):
-        text = _quoted(language, coded_catalog(language)[message.code])
-        values = translated_values(language, message.values, console_message)
-        with suppress(KeyError):  # Another release may give this code other values.
-            return text.format_map({name: _grouped(language, v) for name, v in values.items()})
-    if isinstance(message, CodedText) and language == "en":
-        message = _with_console_causes(message)
-    if len(message) <= CHARACTERS_MAX and len(_BREAK.findall(message)) <= CLAUSES_MAX:
-        message = _by_wording(language, message)
-    return _quoted(language, message)
+    return _quoted(language, _translated(language, as_message(message)))
+
+
+def _translated(language: str, message: MessageText) -> str:
+    arguments = [
+        _translated(language, each) if isinstance(each, MessageText) else each
+        for each in message.arguments
+    ]
+    template = "{}".join(message.strings)
+    key = template.strip().removesuffix(".")
+    translation = catalog(language).get(key)
+    # Text from elsewhere may contain `{}`, and then looks like a template without its values.
+    if translation is None or key.count("{}") != len(arguments):
+        return filled(message.strings, arguments)
+    before, _, after = template.partition(key)
+    if translation.endswith(("?", "!")):
+        after = after.removeprefix(".")
+    return before + _with_arguments(language, translation, arguments) + after
+
+
+def _with_arguments(language: str, translation: str, arguments: Sequence[Value]) -> str:
+    positions = itertools.count()
+
+    def argument(placeholder: re.Match[str]) -> str:
+        value = arguments[int(placeholder["index"] or next(positions))]
+        if placeholder["is_grouped"] and isinstance(value, int):
+            return f"{value:,}".replace(",", _THOUSANDS[language])
+        return str(value)
+
+    return _PLACEHOLDER.sub(argument, translation)
+
+
+def _quoted(language: str, text: str) -> str:
+    return _COMMAND.sub(_QUOTES[language], text)
 
 
 def translated_values(
@@ -90,16 +99,14 @@ def translated_values(
 ) -> dict[str, object]:
     """Apply `translate` to those of a text's values that are messages themselves."""
     return {
-        name: translate(language, value if isinstance(value, str) else str(value))
-        if name in _MESSAGE_VALUES
-        else value
+        name: translate(language, str(value)) if name in _MESSAGE_VALUES else value
         for name, value in values.items()
     }
 
 
 def messages_in(document: object, *, is_message: bool = False) -> Iterator[str]:
-    """Yield the messages of a response: every text with a code, and those in certain fields."""
-    if isinstance(document, CodedText) or (isinstance(document, str) and is_message):
+    """Yield the messages of a response: every `MessageText`, and the text in certain fields."""
+    if isinstance(document, MessageText) or (isinstance(document, str) and is_message):
         yield document
     elif isinstance(document, list | tuple):
         for each in document:
@@ -121,90 +128,13 @@ def _is_message_field(name: object) -> bool:
     return bool(_MESSAGE_FIELD.search(str(name)))
 
 
-def translations(
-    language: str, messages: Iterable[str], is_late: Callable[[], bool] = bool
-) -> dict[str, str]:
+def translations(language: str, messages: Iterable[str]) -> dict[str, str]:
     """Return the translations that differ from the English, by the English text.
 
-    The scripts replace backticks themselves, so that is no difference. Once `is_late`, the
-    remaining messages without a code are left out.
+    The scripts replace backticks themselves, so that is no difference.
     """
     found = {}
-    # The same text may be there with and without its code, and the last translation counts.
-    for message in sorted(messages, key=lambda each: isinstance(each, CodedText)):
-        if isinstance(message, CodedText) or not is_late():
-            found[message] = console_message(language, message)
-    return {english: text for english, text in found.items() if text != _quoted(language, english)}
-
-
-def _quoted(language: str, text: str) -> str:
-    return _COMMAND.sub(_QUOTES[language], text)
-
-
-def _grouped(language: str, value: object) -> object:
-    """Write a number with the French separator of thousands. English keeps it as it was raised."""
-    if language == "fr" and isinstance(value, int):
-        return f"{value:,}".replace(",", "\u202f")
-    return value
-
-
-def _with_console_causes(message: CodedText) -> str:
-    """Reword the causes within an English message that has no entry. They may have a code."""
-    text: str = message
-    for name in _MESSAGE_VALUES:
-        if isinstance(cause := message.values.get(name), str):
-            text = text.replace(cause, console_message("en", cause))
-    return text
-
-
-@lru_cache(maxsize=512)
-def _by_wording(language: str, message: str) -> str:
-    return _translate(catalog(language), message)
-
-
-def _translate(entries: dict[str, str], message: str) -> str:
-    """Translate the longest known run of sentences or clauses, and then the rest."""
-    text = message.strip().removesuffix(".")
-    if not text:
-        return message
-    before, _, after = message.partition(text)
-    if (whole := _lookup(entries, text)) is not None:
-        return before + whole + after
-    items = [_lookup(entries, item) for item in text.split(", ")] if ", " in text else [None]
-    if None not in items:
-        return before + ", ".join(filter(None, items)) + after
-    breaks = list(_BREAK.finditer(text))
-    for each in reversed(breaks):
-        head = _lookup(entries, text[: each.start()])
-        if head is not None or each is breaks[0]:
-            head = head or text[: each.start()]
-            return before + head + each[0] + _translate(entries, text[each.end() :]) + after
-    return message
-
-
-def _lookup(entries: dict[str, str], text: str) -> str | None:
-    for english, translation in entries.items():
-        literals = english.split("{}")
-        if not (text.startswith(literals[0]) and _has_in_order(text, literals)):
-            continue
-        kinds = _PLACEHOLDER.findall(translation)
-        pattern = re.escape(literals[0])
-        for kind, literal in zip(kinds, literals[1:], strict=True):
-            value = _VALUES[kind] if pattern or kind != "{}" else _FIRST_VALUE
-            pattern += f"({value}){re.escape(literal)}"
-        if match := re.fullmatch(pattern, text, re.DOTALL):
-            result, *rest = _PLACEHOLDER.split(translation)
-            for kind, value, literal in zip(kinds, match.groups(), rest, strict=True):
-                result += (_translate(entries, value) if kind == "{*}" else value) + literal
-            return result
-    return None
-
-
-def _has_in_order(text: str, literals: list[str]) -> bool:
-    """Test this first, because a pattern with several values can take long to fail."""
-    position = 0
-    for literal in literals[:-1]:
-        if (position := text.find(literal, position)) < 0:
-            return False
-        position += len(literal)
-    return text.endswith(literals[-1], position)
+    for message in messages:
+        if (text := console_message(language, message)) != _quoted(language, message):
+            found[message] = text
+    return found

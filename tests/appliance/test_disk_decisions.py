@@ -12,7 +12,7 @@ from garage_lite.appliance.disk_plan import describe_disk, no_room
 from garage_lite.core.block.markers import MARKER_NAME
 from garage_lite.core.disk.fs.mounts import mount_point
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.node import METALOG
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.root import ROOT

@@ -7,7 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from garage_lite.core.records import dumps, loads, pack, stored, unpack
-from garage_lite.core.text.coded import code_of, coded
+from garage_lite.core.text.message import code_of, coded
 
 
 class Span(NamedTuple):
@@ -73,7 +73,7 @@ def test_damage_is_a_value_error(data):
 
 
 def test_codes_are_stored_where_a_plain_reader_does_not_see_them():
-    text = coded("outer", "It failed: {why}", why=coded("inner", "{n} left", n=3))
+    text = coded("outer", t"It failed: {coded('inner', t'{3} left', names='n')}", names="why")
     document = pack(Example("a", notes=["plain", text]))
     content = dumps(document)
     assert json.loads(content) == document

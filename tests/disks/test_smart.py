@@ -20,7 +20,7 @@ from garage_lite.core.health.smart import (
     reading_of,
     warning_of,
 )
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.commands import CommandResult, LocalSystem
 from garage_lite.privileged.protocol import Refused

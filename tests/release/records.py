@@ -20,7 +20,7 @@ from garage_lite.core.records import dumps, loads, pack, unpack
 from garage_lite.core.store.files.principal import Client, Principal
 from garage_lite.core.store.files.selection import Selection
 from garage_lite.core.store.purge_plan import PurgeScope
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers import bucket_restore
 from garage_lite.core.workers.block.emptying import record as emptying
 from garage_lite.core.workers.bucket_jobs import BucketReport
@@ -153,7 +153,7 @@ RECORDS = {
 }
 """A record keeps its name, by which released_readers.py finds it in the previous release."""
 
-TEXT = coded("example", "text {n}", n=1)
+TEXT = coded("example", t"text {1}", names="n")
 _VALID = {
     "BucketReport": {"state": JobState.FINISHED},
     "Request": {

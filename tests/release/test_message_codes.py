@@ -7,7 +7,7 @@ from garage_lite.core.health.conditions import METADATA_FAILED
 from garage_lite.core.health.disks import DiskEvent, DiskHealth, advance
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.kinds import HealthCondition
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from garage_lite.core.wire.mux import pack_error
 from tests.release.released_code import released_tree
 

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.services.alerts.state_files import StateFile
 from tests.release import released_readers
 from tests.release.archives import PREVIOUS_RELEASE

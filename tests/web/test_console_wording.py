@@ -3,24 +3,20 @@
 import re
 import subprocess
 import sys
-from functools import cache
 
 import pytest
 
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.kinds import HealthCondition
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.api.conditions import BACKUP_FAILED
 from garage_lite.web.admin.handlers.event_messages import message_of
 from garage_lite.web.i18n import console_text, english, translate
 from garage_lite.web.server_messages import (
     catalog,
-    coded_catalog,
     console_message,
-    translate_message,
     translations,
 )
-from tests.web.coded_calls import coded_calls, placeholders
 
 OPERATOR_WORD = re.compile(r"\b(nodes?|buckets?|machines?|nœuds?)\b", re.IGNORECASE)
 NO_PROSE = re.compile(r"`.*?`|\{\w+\}")
@@ -35,7 +31,7 @@ KEEPS_ITS_WORDS = {
         "The nodes' capacities are too small",
         "The number of zones with non-gateway nodes",
         "There are more than {} non-gateway nodes",
-        "gone.staged",
+        "Nothing was done: other changes are staged",
     ),
     "It is the name or the progress of a worker, which Advanced lists": (
         "Bucket purge",
@@ -52,6 +48,7 @@ KEEPS_ITS_WORDS = {
         "It waits for an import of this bucket",
         "Name the buckets either in the address or separately",
         "One import copies at most {} buckets",
+        "The address needs a bucket",
         "The bucket {} is in the region {}",
         "The mirror {} already writes there",
         "The name of the remote bucket is not valid",
@@ -74,14 +71,14 @@ KEEPS_ITS_WORDS = {
         "Bucket cannot have ACLs set",
     ),
 }
-"""The codes or the beginnings of the messages that say "node" or "bucket" in the console too."""
+"""The beginnings of the messages that say "node" or "bucket" in the console too."""
 
 KEEPS_ITS_COMMAND = {
     "Only an administrator meets it, and the console has no other way": (
         "To rebuild what can be derived",
-        "account.last_admin",
-        "backup.trial",
-        "import.customer_key",
+        "{} is the last administrator",
+        "This node is a trial restore. Its backups",
+        "It is encrypted with a key that only its program has",
         "it is encrypted with SSE-C",
         "node {} was removed from the cluster: admit it again",
         "{} already holds a node's metadata",
@@ -94,13 +91,9 @@ KEEPS_ITS_COMMAND = {
 """The same for the messages that advise a command, which a member could not run."""
 
 
-@cache
 def console_wordings():
-    """Return the console's English and French for each code or message of the catalogs."""
-    found = {key: (catalog("en").get(key, key), text) for key, text in catalog("fr").items()}
-    for code, raised, _ in coded_calls():
-        found[code] = (coded_catalog("en").get(code, raised), coded_catalog("fr")[code])
-    return found
+    """Return the console's English and French for each template."""
+    return {key: (catalog("en").get(key, key), text) for key, text in catalog("fr").items()}
 
 
 def check_exceptions(keys, exceptions):
@@ -124,38 +117,20 @@ def test_the_console_advises_no_command_where_it_has_its_own_way():
     check_exceptions(keys, KEEPS_ITS_COMMAND)
 
 
-def test_every_english_entry_is_for_a_message_that_is_still_raised():
-    """test_server_messages.py finds each message of the French catalog in the source."""
-    assert catalog("en").keys() - catalog("fr").keys() == set()
-    raised = {code: text for code, text, _ in coded_calls()}
-    for code, text in coded_catalog("en").items():
-        assert text != raised[code] and placeholders(text) == placeholders(raised[code])
-
-
-def numbered(template):
-    numbers = iter(range(10))
-    return re.sub(r"\{[*1]?\}", lambda _: f"<{next(numbers)}>", template)
-
-
-def test_every_message_gets_its_own_entry_and_no_other():
-    for message in catalog("fr"):
-        expected = translate_message("en", numbered(catalog("en").get(message, message)))
-        assert console_message("en", numbered(message)) == expected
+def test_every_english_entry_has_other_words_and_the_same_values():
+    for template, text in catalog("en").items():
+        assert text != template
+        assert len(re.findall(r"\{\d?\}", text)) == template.count("{}"), template
 
 
 def test_names_keep_their_words():
-    assert console_message("en", "Bucket not found: my bucket") == "Space not found: my bucket"
-    taken = coded("friend.bucket_exists", "{bucket} exists.", bucket="node")
-    assert console_message("en", taken).startswith("The space node already exists.")
+    message = said(t"Bucket not found: {'my bucket'}")
+    assert console_message("en", message) == "Space not found: my bucket"
 
 
 def test_a_cause_is_reworded_within_a_message_that_has_no_entry():
-    cause = coded("account.too_many_buckets", "At most {n} buckets.", n=1000)
-    outer = coded("node.error", "{error}: {why}", error="Refused", why=cause)
-    expected = "Refused: An account can create 1000 spaces. Delete one first."
-    assert console_message("en", outer) == expected
-    plain = "Reading from this cluster failed: the node is shutting down."
-    assert console_message("en", plain).endswith("failed: the box is shutting down.")
+    message = said(t"Reading from this cluster failed: {'the node is shutting down.':message}")
+    assert console_message("en", message).endswith("failed: the box is shutting down.")
 
 
 def test_a_response_has_only_the_messages_that_get_other_words():
@@ -163,9 +138,7 @@ def test_a_response_has_only_the_messages_that_get_other_words():
     assert translations("en", messages) == {messages[0]: "The box is shutting down."}
 
 
-@pytest.mark.parametrize(
-    "why", ["The node is shutting down.", coded("account.no_quorum", "Too few nodes are online.")]
-)
+@pytest.mark.parametrize("why", ["The node is shutting down.", said(t"no node has block {'ab'}")])
 def test_commands_and_alerts_keep_the_words_of_the_apis(why):
     assert "box" in console_text("en", "place.failed", why=why).rpartition(": ")[2]
     assert translate("en", "place.failed", why=why).endswith(why)
@@ -179,7 +152,6 @@ def test_english_outside_the_console_loads_no_catalog():
         "from garage_lite.web import i18n, server_messages as messages\n"
         "i18n.translate('en', 'place.failed', why='The node is shutting down.')\n"
         "assert not messages.catalog.cache_info().currsize\n"
-        "assert not messages.coded_catalog.cache_info().currsize\n"
     )
     subprocess.run([sys.executable, "-c", script], check=True)
 

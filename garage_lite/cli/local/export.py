@@ -36,7 +36,7 @@ from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import KEY_BYTES, CustomerKey
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.export.exporter import Exporter, Totals, in_thread, is_renamed
 from garage_lite.services.export.folder import MANIFEST, open_folder

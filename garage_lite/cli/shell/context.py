@@ -14,7 +14,7 @@ from garage_lite.config import Config, embedded, find_config_file, load
 from garage_lite.config.secret_files import GlobalFlags
 from garage_lite.core.errors import ConfigError
 from garage_lite.web.admin.api import Call, NodeCall, Operation, ops
-lazy from garage_lite.core.text.coded import code_of
+lazy from garage_lite.core.text.message import code_of
 lazy from garage_lite.core.wire.mux import PeerFailed, missing_operation
 lazy from garage_lite.updates.program import CONTAINER_DIRECTORY
 lazy from garage_lite.web.admin.api.buckets import GetBucketInfoResponse

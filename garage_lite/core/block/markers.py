@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 TAG = 1
 MARKER_NAME: Final = "garage-lite-marker"
@@ -302,14 +302,13 @@ def missing_metadata(metadata_dir: str, path: str) -> DataDirError:
     return DataDirError(
         coded(
             "path.no_metadata",
-            "{metadata} holds no metadata, but {path} is the data directory of a node. Is the disk"
-            " of {metadata} mounted, and are metadata_dir and data_dir right? If the metadata is"
-            " lost, restore a backup or a snapshot, as the manual's Recovery page explains. To take"
-            " the directory over instead, empty the file {marker}. The node then eventually"
-            " deletes every block there that its metadata does not refer to",
-            metadata=metadata_dir,
-            path=path,
-            marker=f"{path}/{MARKER_NAME}",
+            t"{metadata_dir} holds no metadata, but {path} is the data directory of a node. Is the"
+            t" disk of {metadata_dir} mounted, and are metadata_dir and data_dir right? If the"
+            t" metadata is lost, restore a backup or a snapshot, as the manual's Recovery page"
+            t" explains. To take the directory over instead, empty the file"
+            t" {path + '/' + MARKER_NAME}. The node then eventually deletes every block there that"
+            t" its metadata does not refer to",
+            names="metadata path metadata marker",
         )
     )
 

@@ -19,6 +19,7 @@ from garage_lite.core.block.format import LEAVES
 from garage_lite.core.block.placement import ID_BYTES
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.records import pack, stored, unpack
+from garage_lite.core.text.message import said
 
 TAG = 1
 DAY_US: Final = 86_400_000_000
@@ -76,7 +77,7 @@ class ScrubGaps(NamedTuple):
 
     def describe(self) -> list[str]:
         texts = (
-            f"{self.unreadable} blocks or folders could not be read",
+            said(t"{self.unreadable} blocks or folders could not be read"),
             "a disk that was missing or not responding was left out",
             "some metadata files could not be verified or repaired",
             "not every block could be looked up",

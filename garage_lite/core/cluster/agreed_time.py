@@ -26,7 +26,7 @@ from garage_lite.core.model.object_lock.running_time import RunningTime
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 log = logging.getLogger(__name__)
 

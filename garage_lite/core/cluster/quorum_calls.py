@@ -29,6 +29,7 @@ from garage_lite.core.limits import LINGERING_BYTES_MAX
 from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.quorum import QuorumResult, quorum_result
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.message import joined, said, with_cause
 from garage_lite.core.wire.mux import PeerFailed
 
 DEADLINE_SECONDS: Final = 10.0
@@ -130,10 +131,9 @@ class QuorumRound:
         # The call fails as soon as a quorum is impossible, before the others have responded.
         if (left := sum(node not in self.failures for node in short.nodes)) < short.needed:
             good = left
-        why = "; ".join(sorted({str(error) for error in self.failures.values()}))
-        why = f" ({why})" if why else ""
+        why = joined(sorted({str(error) for error in self.failures.values()}), "; ")
         missed = QuorumNotReached(
-            f"At most {good} of the {short.needed} required nodes responded{why}"
+            with_cause(said(t"At most {good} of the {short.needed} required nodes responded"), why)
         )
         missed.has_offline_nodes = bool(self.failed_with(NotConnected))
         return missed

@@ -36,6 +36,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.lsm.wal_writer import LOG_PREFIX, SPARE_PREFIX, parse_file_number
 from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.text.message import said
 
 log = logging.getLogger(__name__)
 
@@ -120,9 +121,11 @@ def older_metadata(
     for directory in (metadata_dir, *data_dirs):
         mark = read_mark(files, directory)
         if mark is not None and mark.store != store:
-            return f"{directory} was last used with other metadata"
+            return said(t"{directory} was last used with other metadata")
         if mark is not None and mark.sequence > sequence:
-            return f"the metadata ends at record {sequence}, but it had reached {mark.sequence}"
+            return said(
+                t"the metadata ends at record {sequence}, but it had reached {mark.sequence}"
+            )
     return None
 
 
@@ -173,7 +176,7 @@ def unknown_packs(
         except OSError:  # opening the directory reports it
             continue
         if count > allowed:
-            return f"{directory} has blocks that were written with newer metadata"
+            return said(t"{directory} has blocks that were written with newer metadata")
     return None
 
 
@@ -183,7 +186,7 @@ def unknown_block_files(files: Files, data_dirs: Sequence[str]) -> str | None:
         with suppress(OSError):  # opening the directory reports it
             for folder in filter(_HASH_FOLDER.fullmatch, files.names(directory)):
                 if any(map(_HASH_FOLDER.fullmatch, files.names(f"{directory}/{folder[:-1]}"))):
-                    return f"{directory} was last used with other metadata"
+                    return said(t"{directory} was last used with other metadata")
     return None
 
 

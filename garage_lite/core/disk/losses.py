@@ -30,6 +30,7 @@ from garage_lite.core.health.losses import (
     without,
 )
 from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.text.message import said
 
 log = logging.getLogger(__name__)
 
@@ -68,7 +69,7 @@ def _read(files: Files, metadata_dir: str, now_ms: int) -> _Stored:
         except FileNotFoundError, NotADirectoryError:
             return _Stored(0, (), _OFFSETS)
         except (OSError, StorageFailed) as error:
-            problem = f"{path} can't be read: {error}"
+            problem = said(t"{path} can't be read: {error:message}")
     if not copies:
         unknown = Loss(LossKind.UNREADABLE_RECORD, now_ms, (problem,), is_final=True)
         return _Stored(0, (unknown,), _OFFSETS)

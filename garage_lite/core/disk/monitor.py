@@ -42,7 +42,7 @@ from garage_lite.core.health.smart import DriveReading
 from garage_lite.core.limits import BLOCK_BYTES
 from garage_lite.core.ports import Clock, Files, OpenMode, VolumeState
 from garage_lite.core.tasks import wait_for_event
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 log = logging.getLogger(__name__)
 
@@ -210,8 +210,11 @@ class Disk:
     # --- calls that may hang
 
     def not_responding(self) -> DiskNotResponding:
-        text = "The disk of {path} is not responding."
-        return DiskNotResponding(coded("disk.not_responding", text, path=self.path))
+        return DiskNotResponding(
+            coded(
+                "disk.not_responding", t"The disk of {self.path} is not responding.", names="path"
+            )
+        )
 
     def check_responding(self) -> None:
         if self.is_stalled:

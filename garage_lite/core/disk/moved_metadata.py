@@ -12,7 +12,7 @@ from garage_lite.core.disk.fs.atomic import read_whole, replace_whole
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 MOVED_NAME: Final = "garage-lite-moved"
 UNFINISHED_NAME: Final = "garage-lite-unfinished-copy"
@@ -37,21 +37,21 @@ def moved_to(files: Files, directory: str) -> str | None:
 def refuse_moved_metadata(files: Files, directory: str) -> None:
     """Raise DataDirError if the directory is not the one that a node should use."""
     if (to := moved_to(files, directory)) is not None:
+        marker = f"{directory}/{MOVED_NAME}"
         text = coded(
             "replace.moved",
-            "The metadata in {path} is out of date, because it was moved to {to}. Set metadata_dir"
-            " to that directory. Only if it is lost, delete the file {marker} to use the old"
-            " metadata, which lacks all later changes",
-            path=directory,
-            to=to,
-            marker=f"{directory}/{MOVED_NAME}",
+            t"The metadata in {directory} is out of date, because it was moved to {to}. Set"
+            t" metadata_dir to that directory. Only if it is lost, delete the file"
+            t" {marker} to use the old metadata, which lacks all later"
+            t" changes",
+            names="path to marker",
         )
         raise DataDirError(text)
     if files.exists(f"{directory}/{UNFINISHED_NAME}"):
         text = coded(
             "replace.unfinished",
-            "{path} holds an unfinished copy of the metadata. Set metadata_dir to the original, and"
-            " replace the disk again",
-            path=directory,
+            t"{directory} holds an unfinished copy of the metadata. Set metadata_dir to the"
+            t" original, and replace the disk again",
+            names="path",
         )
         raise DataDirError(text)

@@ -37,7 +37,7 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.model.rowkeys import block_refs_prefix
 from garage_lite.core.ports import Files
 from garage_lite.core.table.specs import SUFFIX_BYTES
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 lazy from garage_lite.core.disk.lsm.doctor import ExaminedStore, Thoroughness, examine
 
 log = logging.getLogger(__name__)
@@ -91,8 +91,14 @@ class SetAsideRows:
     def check_room(self) -> None:
         """Raise Conflict if no more rows can be set aside."""
         if len(self.names) >= SET_ASIDE_MAX:
-            text = "Rows have been set aside {n} times on this node. Delete some of them first."
-            raise Conflict(coded("membership.too_many", text, n=len(self.names)))
+            raise Conflict(
+                coded(
+                    "membership.too_many",
+                    t"Rows have been set aside {len(self.names)} times on this node. Delete some"
+                    t" of them first.",
+                    names="n",
+                )
+            )
 
     async def add(self, name: str, store: MetadataStore) -> None:
         """Take a snapshot, in place of one that an interrupted attempt has left. Raises
@@ -205,8 +211,13 @@ class SetAsideRows:
 
     def _require(self, name: str) -> None:
         if name not in self.names:
-            text = "No rows are set aside under the name {name}."
-            raise InvalidArgument(coded("membership.no_such_rows", text, name=name[:64]))
+            raise InvalidArgument(
+                coded(
+                    "membership.no_such_rows",
+                    t"No rows are set aside under the name {name[:64]}.",
+                    names="name",
+                )
+            )
 
     def close(self) -> None:
         while self._opened:

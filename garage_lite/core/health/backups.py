@@ -14,7 +14,7 @@ from garage_lite.core.codec import encode
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.migrations.backups import FOLDER_ROW, backup_record
 from garage_lite.core.records import pack, stored, unpack
-from garage_lite.core.text.coded import code_of, coded, codes_in, with_codes
+from garage_lite.core.text.message import code_of, coded, said, templates_in, with_templates
 
 TAG: Final = 1
 DESTINATIONS_NAME: Final = "backup destinations"
@@ -367,7 +367,9 @@ class BackupRecord:
         if not add and folders:
             return folders[0]
         if len(self.destinations) >= DESTINATIONS_MAX:
-            raise InvalidArgument(f"A node can have at most {DESTINATIONS_MAX} scheduled backups.")
+            raise InvalidArgument(
+                said(t"A node can have at most {DESTINATIONS_MAX} scheduled backups.")
+            )
         return None
 
     def scheduled(
@@ -431,7 +433,7 @@ class BackupRecord:
         good = self.last_good and pack(self.last_good)
         return {
             # The last field says that this row is the whole record.
-            DESTINATIONS_NAME: encode(TAG, [schedules, good, codes_in(schedules), True]),
+            DESTINATIONS_NAME: encode(TAG, [schedules, good, templates_in(schedules), True]),
             FOLDER_ROW: self._folder_row(),
         }
 
@@ -445,5 +447,5 @@ class BackupRecord:
     def load(cls, get: Callable[[str], bytes | None]) -> BackupRecord:
         """Read the record from the node's state. Raises StorageFailed."""
         schedules, good, codes = backup_record(get(DESTINATIONS_NAME), get)
-        destinations = unpack(list[BackupSchedule], with_codes(schedules, codes))
+        destinations = unpack(list[BackupSchedule], with_templates(schedules, codes))
         return cls(tuple(destinations), unpack(GoodBackup, good) if good else None)

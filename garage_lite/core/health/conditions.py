@@ -39,7 +39,7 @@ from garage_lite.core.health.remedies import (
     replacements,
     restoration,
 )
-from garage_lite.core.text.coded import code_of, shortened, value_of
+from garage_lite.core.text.message import code_of, joined, shortened, value_of
 
 AWAY_SECONDS: Final = 300
 """Time after which a node counts as down. A node or a router restarts faster than this."""
@@ -584,7 +584,7 @@ def loss_condition(loss: Loss, node: str, name: str) -> HealthCondition:
     detail = {
         "name": name,
         "loss": loss.kind.value,
-        "reason": "; ".join(loss.details[:2]),
+        "reason": joined(loss.details[:2], "; "),
         "objects": list(loss.objects[:OBJECTS_SHOWN_MAX]),
         "objectCount": loss.object_count,
         "since": loss.at_ms,

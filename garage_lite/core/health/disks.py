@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.text.coded import code_json, restored, shortened
+from garage_lite.core.text.message import joined, restored, shortened, template_json
 
 SLOW_SECONDS: Final = 1.0
 """Age of a disk's oldest operation from which other disks and peers are preferred."""
@@ -166,14 +166,14 @@ class DiskHealth:
     def failure_signs(self) -> str:
         """Why the disk should be replaced, whatever its state is, or ""."""
         signs = (self.causes.get(cause) for cause in (Cause.SMART, Cause.IO_ERRORS))
-        return "; ".join(each.reason or "I/O errors" for each in signs if each is not None)
+        return joined((each.reason or "I/O errors" for each in signs if each is not None), "; ")
 
     def without(self, *causes: Cause) -> DiskHealth:
         return replace(self, causes={c: e for c, e in self.causes.items() if c not in causes})
 
     def pack(self) -> list[Any]:
         """Return the stored form."""
-        causes = [[c.value, *each, code_json(each.reason)] for c, each in self.causes.items()]
+        causes = [[c.value, *each, template_json(each.reason)] for c, each in self.causes.items()]
         return [causes, self.has_unscrubbed_errors, self.acknowledged_smart]
 
     @classmethod

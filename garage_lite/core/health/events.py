@@ -25,7 +25,7 @@ from garage_lite.core.health.conditions import (
 from garage_lite.core.health.disks import Cause, DiskState
 from garage_lite.core.health.kinds import REFUSES_WRITES, TURNED_OFF, HealthCondition, kind_named
 from garage_lite.core.migrations.messages import event_detail
-from garage_lite.core.text.coded import pack_codes, unpack_codes
+from garage_lite.core.text.message import pack_templates, unpack_templates
 
 EVENTS_MAX: Final = 100
 """Maximum events in each node's log."""
@@ -54,7 +54,13 @@ class HealthEvent:
     def pack(self) -> list[Any]:
         """Return the event in its stored form."""
         about = self.about
-        return [self.at_ms, self.turn.value, about.kind.name, about.node, pack_codes(about.detail)]
+        return [
+            self.at_ms,
+            self.turn.value,
+            about.kind.name,
+            about.node,
+            pack_templates(about.detail),
+        ]
 
 
 def read_events(stored: Any) -> list[HealthEvent]:
@@ -65,7 +71,7 @@ def read_events(stored: Any) -> list[HealthEvent]:
         match each:
             case [int() as at_ms, str() as turn, str() as kind, str() as node, dict() as detail]:
                 try:
-                    detail = event_detail(unpack_codes(detail))
+                    detail = event_detail(unpack_templates(detail))
                     about = HealthCondition(kind_named(kind), node, detail)
                     events.append(HealthEvent(at_ms, Transition(turn), about))
                 except ValueError:

@@ -14,7 +14,7 @@ from typing import Any, Final
 from garage_lite.core.health.disks import UNAVAILABLE, DiskRole
 from garage_lite.core.health.losses import LossKind
 from garage_lite.core.health.remedies import RemedyAction, Situation
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import shortened
 
 Detail = dict[str, Any]
 """The values for a condition's texts, as JSON. Another node or release may have written them."""

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 from typing import Any, Final, NamedTuple
 
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, from_template, joined, said
 
 DAY_SECONDS: Final = 86_400.0
 RETRY_SECONDS: Final = 600.0
@@ -47,7 +47,7 @@ _COUNTED: Final = {
     "uncorrectable error": ("{} uncorrectable error", "{} uncorrectable errors"),
     "uncorrectable sector": ("{} uncorrectable sector", "{} uncorrectable sectors"),
 }
-"""The findings that have a count, with the messages that the translations are matched by."""
+"""The findings that have a count, with their templates for one and for several."""
 _FINDING: Final = re.compile(r"(\d+) (.+?)s?|(.+)")
 _PREFIX: Final = "SMART: "
 
@@ -141,16 +141,17 @@ def warning_of(readings: Iterable[Reading], known: str) -> str:
     for each in readings:
         if each.verdict is Verdict.WARNING:
             found += _parsed(each.detail)
-    if not (worded := _worded(found)):
+    if not found:
         return ""
-    return known if _parsed(worded) <= _parsed(known.removeprefix(_PREFIX)) else _PREFIX + worded
+    told = _parsed(known.removeprefix(_PREFIX))
+    return said(t"{_PREFIX}{_worded(told if found <= told else found)}")
 
 
 def _worded(found: Mapping[str, int]) -> str:
     def one(name: str, count: int) -> str:
-        return _COUNTED[name][count > 1].format(count) if name in _COUNTED else name
+        return from_template(_COUNTED[name][count > 1], count) if name in _COUNTED else name
 
-    return ", ".join(one(*each) for each in sorted(found.items()))
+    return joined((one(*each) for each in sorted(found.items())), ", ")
 
 
 def _parsed(warning: str) -> Counter[str]:

@@ -30,6 +30,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.errors import InvariantBroken, NotAllowedHere
 from garage_lite.core.ids import PARTITIONS
 from garage_lite.core.layout.flow import FlowGraph
+from garage_lite.core.text.message import said
 
 _SOURCE: Final = 0
 _SINK: Final = 1
@@ -100,13 +101,17 @@ def assign(
     zones = {node.zone for node in nodes}
     if len(nodes) < copies:
         raise NotAllowedHere(
-            f"The number of nodes with positive capacity ({len(nodes)}) is smaller than the"
-            f" replication factor ({copies})."
+            said(
+                t"The number of nodes with positive capacity ({len(nodes)}) is smaller than the"
+                t" replication factor ({copies})."
+            )
         )
     if len(zones) < spread:
         raise NotAllowedHere(
-            f"The number of zones with non-gateway nodes ({len(zones)}) is smaller than the"
-            f" redundancy parameter ({spread})"
+            said(
+                t"The number of zones with non-gateway nodes ({len(zones)}) is smaller than the"
+                t" redundancy parameter ({spread})"
+            )
         )
     size = largest_partition_size(nodes, copies, spread, partitions)
     if size == 0:

@@ -41,6 +41,7 @@ from garage_lite.core.layout.roles import NodeRole, Parameters, Staging
 from garage_lite.core.layout.trackers import Tracker, Trackers
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.quorum import Consistency, quorums
+from garage_lite.core.text.message import said
 
 TAG: Final = 1
 RETIRED_MAX: Final = 5
@@ -238,8 +239,10 @@ class LayoutHistory:
         """
         if number != self.current.number + 1:
             raise InvalidArgument(
-                f"Invalid new layout version: {number} was given, the next is"
-                f" {self.current.number + 1}."
+                said(
+                    t"Invalid new layout version: {number} was given, the next is"
+                    t" {self.current.number + 1}."
+                )
             )
         version = self.current.next(self.staging)
         return self.with_version(version, self.staging.emptied(version.parameters, now_us))
@@ -263,7 +266,7 @@ class LayoutHistory:
         if not self.floor < number <= self.current.number:
             valid = " ".join(str(version.number) for version in self.active[1:])
             raise InvalidArgument(
-                f"Invalid version, you may use the following version numbers: {valid}"
+                said(t"Invalid version, you may use the following version numbers: {valid}")
             )
 
     def skipping_dead(

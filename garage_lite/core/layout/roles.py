@@ -15,6 +15,7 @@ from typing import Any, Final
 from garage_lite.core.crdt import Lww, LwwMap
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
+from garage_lite.core.text.message import said
 
 CAPACITY_BYTES_MIN: Final = 1024
 """Garage's minimum. A smaller capacity was given in the wrong unit."""
@@ -51,7 +52,7 @@ class NodeRole:
         if self.capacity is not None and self.capacity > CAPACITY_BYTES_MAX:
             raise InvalidArgument("Capacity should be at most 1024P")
         if len(self.tags) > TAGS_MAX:
-            raise InvalidArgument(f"A node may have at most {TAGS_MAX} tags")
+            raise InvalidArgument(said(t"A node may have at most {TAGS_MAX} tags"))
         _check_name("The zone", self.zone)
         for tag in self.tags:
             _check_name("A tag", tag)
@@ -60,11 +61,11 @@ class NodeRole:
 
 def _check_name(what: str, name: str) -> None:
     if not name:
-        raise InvalidArgument(f"{what} must not be empty")
+        raise InvalidArgument(said(t"{what} must not be empty"))
     if len(name) > NAME_CHARS_MAX:
-        raise InvalidArgument(f"{what} must have at most {NAME_CHARS_MAX} characters")
+        raise InvalidArgument(said(t"{what} must have at most {NAME_CHARS_MAX} characters"))
     if not name.isprintable():
-        raise InvalidArgument(f"{what} must have printable characters only")
+        raise InvalidArgument(said(t"{what} must have printable characters only"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,8 +103,10 @@ class Parameters:
         )
         if self.zone_redundancy > smallest:
             raise InvalidArgument(
-                f"The zone redundancy must be smaller or equal to the replication factor"
-                f" ({smallest})."
+                said(
+                    t"The zone redundancy must be smaller or equal to the replication factor"
+                    t" ({smallest})."
+                )
             )
         return self
 

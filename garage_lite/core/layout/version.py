@@ -26,6 +26,7 @@ from garage_lite.core.layout.assign import (
     largest_partition_size,
 )
 from garage_lite.core.layout.roles import STORAGE_NODES_MAX, NodeRole, Parameters, Staging
+from garage_lite.core.text.message import said
 
 TAG: Final = 1
 
@@ -155,8 +156,10 @@ def compute(
     plan = LayoutVersion(number, parameters.checked(), dict(sorted(roles.items())))
     if len(plan.storage_nodes) > STORAGE_NODES_MAX:
         raise NotAllowedHere(
-            f"There are more than {STORAGE_NODES_MAX} non-gateway nodes in the new layout."
-            " This is not allowed."
+            said(
+                t"There are more than {STORAGE_NODES_MAX} non-gateway nodes in the new layout."
+                t" This is not allowed."
+            )
         )
     nodes = _nodes(plan)
     metadata = assign(

@@ -28,6 +28,7 @@ from zlib import crc32
 import msgpack
 
 from garage_lite.core.errors import DataDirError, StorageFailed
+from garage_lite.core.text.message import said
 
 FORMAT: Final = 2
 """The newest format version of everything that a node stores. Format 2 adds pack files.
@@ -110,8 +111,10 @@ def decode_manifest(data: bytes) -> LsmManifest:
     fields: list[Any] = msgpack.unpackb(body, raw=False)
     if fields[0] > FORMAT:
         raise DataDirError(
-            f"the metadata was written by a newer version of garage-lite (format {fields[0]},"
-            f" this one reads up to {FORMAT}): install that version, or restore a snapshot"
+            said(
+                t"the metadata was written by a newer version of garage-lite (format {fields[0]},"
+                t" this one reads up to {FORMAT}): install that version, or restore a snapshot"
+            )
         )
     if fields[0] < FORMAT_MIN:
         raise DataDirError(

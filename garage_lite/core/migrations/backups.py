@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from garage_lite.core.codec import decode, row_decoder
 from garage_lite.core.migrations.messages import with_sentence_code
-from garage_lite.core.text.coded import codes_in, with_codes
+from garage_lite.core.text.message import templates_in, with_templates
 
 FOLDER_ROW: Final = "backups"
 """The whole record of 0.1.0, which had a single backup folder:
@@ -54,12 +54,12 @@ def backup_record(row: bytes | None, get: Callable[[str], bytes | None]) -> list
         if not good or good[:4] != last_good:
             good = last_good and [*last_good, []]  # 0.1.0 left out no buckets.
         schedules = _with_folder(schedules, folder, failure, good)
-    schedules = with_codes(schedules, codes)
+    schedules = with_templates(schedules, codes)
     for each in schedules:
         for result in (each[_FAILURE], each[_VERIFICATION]):
             if result and result[1]:
                 result[1] = with_sentence_code(result[1])
-    return [schedules, good, codes_in(schedules)]
+    return [schedules, good, templates_in(schedules)]
 
 
 def _with_defaults(schedule: list[Any]) -> list[Any]:

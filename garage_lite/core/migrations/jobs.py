@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from garage_lite.core.text.coded import code_of, with_code
+from garage_lite.core.text.message import code_of, with_code
 
 _SAME_CONTENT: Final = "The same content was already here, and keeps its own time and metadata."
 

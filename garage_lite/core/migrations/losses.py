@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from garage_lite.core.migrations.messages import with_sentence_code
-from garage_lite.core.text.coded import code_json
+from garage_lite.core.text.message import template_json
 
 
 def losses_state(fields: list[Any]) -> list[Any]:
@@ -21,12 +21,12 @@ def recovery_progress(fields: list[Any]) -> list[Any]:
     """Up to 0.7.0, the row has no field for the code of the recovery's reason."""
     match fields:
         case [str(reason), _, _, _]:
-            return [*fields, code_json(with_sentence_code(reason))]
+            return [*fields, template_json(with_sentence_code(reason))]
     return fields
 
 
 def _last_recovery(recovery: Any) -> Any:
     match recovery:
         case [at_ms, str(reason)]:
-            return [at_ms, reason, code_json(with_sentence_code(reason))]
+            return [at_ms, reason, template_json(with_sentence_code(reason))]
     return recovery

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from garage_lite.core.text.coded import code_of, with_code
+from garage_lite.core.text.message import code_of, with_code
 
 CODES_MEMBER: Final = "messageCodes"
 """The member of a JSON record that has the codes of its messages (core/records.py)."""

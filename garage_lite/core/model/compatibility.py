@@ -9,7 +9,7 @@ from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 IGNORE_LEADING_SLASH: Final = "ignore-leading-slash"
 """S3 requests for `/a` mean `a`, as in MinIO and Garage."""

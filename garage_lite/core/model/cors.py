@@ -12,6 +12,7 @@ import re
 from typing import Final, NotRequired, TypedDict
 
 from garage_lite.core.errors import InvalidSetting
+from garage_lite.core.text.message import said
 
 RULES_MAX: Final = 100
 DOCUMENT_CHARACTERS_MAX: Final = 64 * 1024
@@ -90,12 +91,14 @@ def _check_rule(rule: CorsRule) -> None:
     for method in rule["methods"]:
         if method not in METHODS:
             raise InvalidSetting(
-                f"Found unsupported HTTP method in CORS config. Unsupported method is {method}"
+                said(
+                    t"Found unsupported HTTP method in CORS config. Unsupported method is {method}"
+                )
             )
     for origin in rule["origins"]:
         _check_wildcard("AllowedOrigin", origin)
         if not origin.isascii() or not origin.isprintable() or not origin.split() == [origin]:
-            raise InvalidSetting(f'AllowedOrigin "{origin}" is not a valid origin.')
+            raise InvalidSetting(said(t'AllowedOrigin "{origin}" is not a valid origin.'))
     for name in rule.get("headers", []):
         _check_wildcard("AllowedHeader", name)
         _check_name("AllowedHeader", name)
@@ -107,12 +110,12 @@ def _check_rule(rule: CorsRule) -> None:
 
 def _check_wildcard(element: str, pattern: str) -> None:
     if pattern.count("*") > 1:
-        raise InvalidSetting(f'{element} "{pattern}" can not have more than one wildcard.')
+        raise InvalidSetting(said(t'{element} "{pattern}" can not have more than one wildcard.'))
 
 
 def _check_name(element: str, name: str) -> None:
     if not _TOKEN(name):
-        raise InvalidSetting(f'{element} "{name}" is not a valid header name.')
+        raise InvalidSetting(said(t'{element} "{name}" is not a valid header name.'))
 
 
 def requested(header: str | None) -> list[str]:

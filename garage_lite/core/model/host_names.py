@@ -20,7 +20,7 @@ from garage_lite.core.home_network import HOME_DOMAINS, VPN_DOMAIN
 from garage_lite.core.ids import BucketId
 from garage_lite.core.model.accounts import CREATOR
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 LABEL: Final = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 _DOMAIN: Final = re.compile(rf"(?:{LABEL}\.)+(?=[a-z]){LABEL}")
@@ -117,8 +117,12 @@ class HostConflict(NamedTuple):
     def text(self) -> str:
         host, alias, holder = self
         if holder is None:
-            return f"The website {alias} is not served at {host}, which is reserved for the server."
-        return f"The website {alias} is not served at {host}, which belongs to the bucket {holder}."
+            return said(
+                t"The website {alias} is not served at {host}, which is reserved for the server."
+            )
+        return said(
+            t"The website {alias} is not served at {host}, which belongs to the bucket {holder}."
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,10 +208,9 @@ class HostRules:
                     raise HostNameTaken(
                         coded(
                             "host.taken_by",
-                            "The address {host} belongs to the bucket {bucket}. Choose another"
-                            " name, or rename that bucket first.",
-                            host=host,
-                            bucket=other.alias,
+                            t"The address {host} belongs to the bucket {other.alias}. Choose"
+                            t" another name, or rename that bucket first.",
+                            names="host bucket",
                         )
                     )
 
@@ -229,10 +232,9 @@ class HostRules:
                     raise NotAllowedHere(
                         coded(
                             "host.not_published",
-                            "The address {host} is not this bucket's. To publish the bucket,"
-                            " replace its name {name} first.",
-                            host=host,
-                            name=own.alias,
+                            t"The address {host} is not this bucket's. To publish the bucket,"
+                            t" replace its name {own.alias} first.",
+                            names="host name",
                         )
                     )
 
@@ -300,18 +302,13 @@ def _reserved(host: str) -> HostNameTaken:
     return HostNameTaken(
         coded(
             "host.reserved",
-            "The address {host} is reserved for the server. Choose another name, or ask an"
-            " administrator.",
-            host=host,
+            t"The address {host} is reserved for the server. Choose another name, or ask an"
+            t" administrator.",
         )
     )
 
 
 def _taken(host: str) -> HostNameTaken:
     return HostNameTaken(
-        coded(
-            "host.taken",
-            "The address {host} belongs to another bucket. Choose another name.",
-            host=host,
-        )
+        coded("host.taken", t"The address {host} belongs to another bucket. Choose another name.")
     )

@@ -20,6 +20,7 @@ from typing import Final, NamedTuple, NotRequired, TypedDict
 from garage_lite.core.errors import InvalidArgument, InvalidSetting
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.tags import Tags, check, from_document
+from garage_lite.core.text.message import said
 
 RULES_MAX: Final = 1000
 DOCUMENT_CHARACTERS_MAX: Final = 128 * 1024
@@ -135,13 +136,9 @@ def _check(rule: LifecycleRule) -> None:
         raise InvalidSetting(
             "'ObjectSizeGreaterThan' has to be a value less than 'ObjectSizeLessThan'"
         )
-    _check_positive("Days' for Expiration action", rule.get("days"))
-    _check_positive(
-        "NoncurrentDays' for NoncurrentVersionExpiration action", rule.get("noncurrent_days")
-    )
-    _check_positive(
-        "DaysAfterInitiation' for AbortIncompleteMultipartUpload action", rule.get("abort_days")
-    )
+    _check_positive("Days", "Expiration", rule.get("days"))
+    _check_positive("NoncurrentDays", "NoncurrentVersionExpiration", rule.get("noncurrent_days"))
+    _check_positive("DaysAfterInitiation", "AbortIncompleteMultipartUpload", rule.get("abort_days"))
     newer = rule.get("newer_noncurrent")
     if newer is not None and not 1 <= newer <= NEWER_VERSIONS_MAX:
         raise InvalidArgument("'NewerNoncurrentVersions' must be a positive integer")
@@ -169,9 +166,9 @@ def _check_tags(rule: LifecycleRule) -> None:
         raise InvalidSetting("ExpiredObjectDeleteMarker cannot be specified with Tags.")
 
 
-def _check_positive(what: str, days: int | None) -> None:
+def _check_positive(field: str, action: str, days: int | None) -> None:
     if days is not None and not 1 <= days <= DAYS_MAX:
-        raise InvalidArgument(f"'{what} must be a positive integer")
+        raise InvalidArgument(said(t"'{field}' for {action} action must be a positive integer"))
 
 
 def read_date(text: str) -> str | None:

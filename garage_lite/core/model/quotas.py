@@ -21,7 +21,7 @@ from garage_lite.core.model.object_lock.configuration import may_hold_locks
 from garage_lite.core.model.objects import ObjectVersion, Supersedes, VersionKind, thumbnail_of
 from garage_lite.core.model.rowkeys import TABLE_AT, TIMESTAMP_BYTES, Table, timestamp_of
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, joined, said
 from garage_lite.core.text.plurals import format_count
 
 FREE_METADATA_BYTES: Final = MIB
@@ -221,8 +221,10 @@ def check_growth(
     size_max, objects_max = (each and each * factor for each in bucket.quotas.value or (None, None))
     if size_max is not None and (in_use := _size_excess(size_max, usage, growth, others)):
         raise _exceeded(
-            f"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}.",
-            " ".join([in_use, *_on_deleting(bucket)]),
+            said(
+                t"This write would exceed the bucket's quota of {format_count(size_max, 'byte')}."
+            ),
+            joined([in_use, *_on_deleting(bucket)]),
         )
     if objects_max is not None and growth.entries > 0:
         uploads = usage.uploads + others.entries
@@ -230,10 +232,14 @@ def check_growth(
             return
         if usage.objects + uploads + usage.markers + growth.entries > objects_max:
             raise _exceeded(
-                "This write would exceed the bucket's quota of"
-                f" {format_count(objects_max, 'object')}.",
-                f"Objects: {usage.objects}, unfinished uploads: {uploads}, delete markers that hide"
-                f" nothing: {usage.markers}.",
+                said(
+                    t"This write would exceed the bucket's quota of"
+                    t" {format_count(objects_max, 'object')}."
+                ),
+                said(
+                    t"Objects: {usage.objects}, unfinished uploads: {uploads}, delete markers that"
+                    t" hide nothing: {usage.markers}."
+                ),
             )
 
 
@@ -246,8 +252,10 @@ def check_total(
 ) -> None:
     """Like `check_growth`, for the sum of the buckets that an account has created."""
     if in_use := _size_excess(size_max, usage, growth, others):
-        quota = f"This write would exceed the account's quota of {format_count(size_max, 'byte')}."
-        error = AccountQuotaExceeded(" ".join([quota, in_use, advice := advise()]))
+        quota = said(
+            t"This write would exceed the account's quota of {format_count(size_max, 'byte')}."
+        )
+        error = AccountQuotaExceeded(joined([quota, in_use, advice := advise()]))
         error.advice = advice
         raise error
 
@@ -259,12 +267,12 @@ def account_advice(bucket: Bucket, *, may_empty_bin: bool) -> str:
     if may_empty_bin:
         return coded(
             "quota.empty_bin",
-            "{why} To get room now, open the bin in the console and press Empty the bin, or"
-            " ask the administrator for more space.",
-            why=kept[0],
+            t"{kept[0]:message} To get room now, open the bin in the console and press Empty the"
+            t" bin, or ask the administrator for more space.",
+            names="why",
         )
     remedy = "To get room now, ask the administrator to remove old versions or for more space."
-    return " ".join([*kept, remedy])
+    return joined([*kept, remedy])
 
 
 def _on_deleting(bucket: Bucket) -> list[str]:
@@ -274,7 +282,7 @@ def _on_deleting(bucket: Bucket) -> list[str]:
     days = None if may_hold_locks(bucket) else noncurrent_days(bucket.lifecycle.value, b"")
     if days is None:
         return ["Deleted files and old versions count until they are deleted permanently."]
-    return [f"Deleted files and old versions still count for {format_count(days, 'day')}."]
+    return [said(t"Deleted files and old versions still count for {format_count(days, 'day')}.")]
 
 
 def _size_excess(size_max: int, usage: Usage, growth: Growth, others: Growth) -> str | None:
@@ -286,12 +294,12 @@ def _size_excess(size_max: int, usage: Usage, growth: Growth, others: Growth) ->
     allowed = max(size_max, usage.version_bytes) + growth.replaces if growth.replaces else size_max
     if usage.version_bytes + unfinished + overhead + growth.content_bytes <= allowed:
         return None
-    return (
-        f"Bytes in use: {usage.version_bytes} by objects and old versions, {unfinished} by"
-        f" unfinished uploads, and {overhead} by metadata such as names and delete markers."
+    return said(
+        t"Bytes in use: {usage.version_bytes} by objects and old versions, {unfinished} by"
+        t" unfinished uploads, and {overhead} by metadata such as names and delete markers."
     )
 
 
 def _exceeded(quota: str, usage: str) -> QuotaExceeded:
     remedy = "Delete some of them, or raise the quota with `garage-lite bucket set-quotas`."
-    return QuotaExceeded(" ".join([quota, usage, remedy]))
+    return QuotaExceeded(joined([quota, usage, remedy]))

@@ -10,7 +10,7 @@ from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import MIB, THUMBNAIL_BYTES_MAX, THUMBNAIL_PIXELS_MAX
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 ORIGINAL_PIXELS_MAX: Final = 1_000_000
 CONVERTED_BYTES_MAX: Final = 64 * MIB
@@ -41,18 +41,17 @@ def check_thumbnail(image: bytes, width: int, height: int) -> None:
         raise InvalidArgument(
             coded(
                 "thumbnail.invalid",
-                "A thumbnail must be a JPEG or WebP picture of at most {bytes} bytes and {pixels}"
-                " pixels a side.",
-                bytes=THUMBNAIL_BYTES_MAX,
-                pixels=THUMBNAIL_PIXELS_MAX,
+                t"A thumbnail must be a JPEG or WebP picture of at most {THUMBNAIL_BYTES_MAX}"
+                t" bytes and {THUMBNAIL_PIXELS_MAX} pixels a side.",
+                names="bytes pixels",
             )
         )
     if min(width, height) < 1 or max(width, height) > ORIGINAL_PIXELS_MAX:
         raise InvalidArgument(
             coded(
                 "thumbnail.original_size",
-                "The width and the height must be numbers from 1 to {pixels}.",
-                pixels=ORIGINAL_PIXELS_MAX,
+                t"The width and the height must be numbers from 1 to {ORIGINAL_PIXELS_MAX}.",
+                names="pixels",
             )
         )
 

@@ -35,6 +35,7 @@ from garage_lite.core.model.object_lock.configuration import (
 )
 from garage_lite.core.model.object_lock.retention import Retention, check_change
 from garage_lite.core.model.objects import ObjectVersion
+from garage_lite.core.text.message import said
 
 VAULT_RULE: Final = "garage-lite-vault"
 """The id of a vault's lifecycle rule."""
@@ -166,7 +167,7 @@ def max_retention_days(bucket: Bucket) -> int | None:
 def check_max_days(days: int) -> None:
     if not 0 < days <= days_of_years(YEARS_MAX):
         raise InvalidRetentionPeriod(
-            f"The maximum retention must be between 1 day and {YEARS_MAX} years."
+            said(t"The maximum retention must be between 1 day and {YEARS_MAX} years.")
         )
 
 
@@ -175,8 +176,10 @@ def check_default(bucket: Bucket, default: DefaultRetention | None) -> None:
     days = bucket.documents.get(MAX_RETENTION)
     if default is not None and days is not None and default.period_ms > days * DAY_MS:
         raise InvalidRetentionPeriod(
-            "The default retention can't be longer than the maximum retention. In days, they would"
-            f" be {default.period_ms // DAY_MS} and {days}."
+            said(
+                t"The default retention can't be longer than the maximum retention. In days, they"
+                t" would be {default.period_ms // DAY_MS} and {days}."
+            )
         )
 
 
@@ -200,6 +203,8 @@ def check_max_retention(bucket: Bucket, period_ms: int) -> None:
     days = max_retention_days(bucket)
     if days is not None and period_ms > days * DAY_MS + CLIENT_SKEW_MS:
         raise AccessDenied(
-            f"Access Denied. The bucket's owner has limited the days of a retention to {days}. See"
-            " `garage-lite bucket max-retention`."
+            said(
+                t"Access Denied. The bucket's owner has limited the days of a retention to {days}."
+                t" See `garage-lite bucket max-retention`."
+            )
         )

@@ -15,7 +15,7 @@ from urllib.parse import quote, quote_from_bytes
 
 from garage_lite.core.errors import InvalidSetting
 from garage_lite.core.limits import KEY_BYTES_MAX
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 RULES_MAX: Final = 1000
 """Garage's limit. A request may scan all rules."""
@@ -87,7 +87,7 @@ def check(document: WebsiteDocument) -> None:
     rules = document.get("rules", [])
     if len(rules) > RULES_MAX:
         raise InvalidSetting(
-            f"The number of routing rules must not exceed allowed limit of {RULES_MAX} rules."
+            said(t"The number of routing rules must not exceed allowed limit of {RULES_MAX} rules.")
         )
     every = document.get("redirect_all")
     if every is not None:
@@ -107,8 +107,9 @@ def check_cache_seconds(value: object) -> None:
         raise InvalidSetting(
             coded(
                 "website.cache_seconds",
-                "The website cache time must be a whole number of seconds from 0 to {most}.",
-                most=CACHE_SECONDS_MAX,
+                t"The website cache time must be a whole number of seconds from 0 to"
+                t" {CACHE_SECONDS_MAX}.",
+                names="most",
             )
         )
 
@@ -117,7 +118,9 @@ def _check_rule(rule: RoutingRule) -> None:
     error, redirect = rule.get("error"), rule["redirect"]
     if error is not None and not 400 <= error <= 599:
         raise InvalidSetting(
-            f"The provided HTTP error code ({error}) is not valid. Valid codes are 4XX or 5XX."
+            said(
+                t"The provided HTTP error code ({error}) is not valid. Valid codes are 4XX or 5XX."
+            )
         )
     for text in (rule.get("prefix", ""), redirect.get("replace_key", "")):
         _check_key(text)
@@ -127,12 +130,14 @@ def _check_rule(rule: RoutingRule) -> None:
     code, host, protocol = redirect["code"], redirect.get("host"), redirect.get("protocol")
     if code not in REDIRECT_CODES and code not in SERVE_CODES:
         raise InvalidSetting(
-            f"The provided HTTP redirect code ({code}) is not valid."
-            " Valid codes are 301, 302, 303, 307, 308, 200 and 404."
+            said(
+                t"The provided HTTP redirect code ({code}) is not valid. Valid codes are 301, 302,"
+                t" 303, 307, 308, 200 and 404."
+            )
         )
     if code in SERVE_CODES and (host is not None or protocol is not None):
         raise InvalidSetting(
-            f"An HttpRedirectCode of {code} is not acceptable alongside HostName or Protocol."
+            said(t"An HttpRedirectCode of {code} is not acceptable alongside HostName or Protocol.")
         )
     _check_target(host, protocol)
 

@@ -25,6 +25,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.transactions import in_records, write_edit
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.table.schema import Update, View
+from garage_lite.core.text.message import said
 
 _ID_BYTES: Final = 12
 _SECRET_BYTES: Final = 32
@@ -224,7 +225,7 @@ def _stored(view: View, token_id: str) -> AdminToken:
     row = view.get(catalog_row(Table.TOKEN, token_id.encode()))
     token = None if row is None else AdminToken.decode(token_id, row)
     if token is None or token.deleted:
-        raise NoSuchAdminToken(f"Admin token not found: {token_id[:100]}")
+        raise NoSuchAdminToken(said(t"Admin token not found: {token_id[:100]}"))
     return token
 
 

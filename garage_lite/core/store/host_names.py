@@ -16,7 +16,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.store.catalog.bucket_rows import global_aliases_of
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 PREFIX: Final = "hosts:"
 
@@ -96,20 +96,15 @@ def _domain_refusal(conflict: HostConflict) -> NotAllowedHere:
         return NotAllowedHere(
             coded(
                 "host.domain_held",
-                "A member's website has the name {name}, and this node would need {host}. Remove"
-                " that name first, or stop publishing the website.",
-                host=host,
-                name=name,
+                t"A member's website has the name {name}, and this node would need {host}. Remove"
+                t" that name first, or stop publishing the website.",
             )
         )
     return NotAllowedHere(
         coded(
             "host.domain_conflict",
-            "With this domain, the buckets {other} and {name} would both have the address {host}."
-            " Rename one of them first, or stop publishing {name}.",
-            host=host,
-            name=name,
-            other=other,
+            t"With this domain, the buckets {other} and {name} would both have the address {host}."
+            t" Rename one of them first, or stop publishing {name}.",
         )
     )
 

@@ -23,7 +23,7 @@ from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.sse_c import CustomerKey
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.version_history import newest_live_version
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 NOT_HERE: Final = coded(
     "offline.file_not_here",

@@ -15,6 +15,7 @@ from garage_lite.core.model.object_lock.configuration import DOCUMENT as LOCK_DO
 from garage_lite.core.model.objects import RENAMED_FROM
 from garage_lite.core.model.rowkeys import timestamp_from_text
 from garage_lite.core.store.listing.pages import VersionEntry
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 
 CLOCK_TOLERANCE_MS: Final = 60_000
@@ -87,7 +88,7 @@ def check_versioning(bucket: Bucket) -> None:
 def check_point(bucket: Bucket, point: RestorePoint, now_ms: int) -> None:
     """Raise InvalidArgument if the bucket had no state at that point."""
     if len(point.prefix) > KEY_BYTES_MAX:
-        raise InvalidArgument(f"A prefix can have at most {KEY_BYTES_MAX} bytes.")
+        raise InvalidArgument(said(t"A prefix can have at most {KEY_BYTES_MAX} bytes."))
     if point.to_ms > now_ms:
         raise InvalidArgument("That time is in the future by this node's clock.")
     if point.author is None and point.to_ms < bucket.created_ms <= now_ms:
@@ -100,9 +101,9 @@ def warnings_for(bucket: Bucket, point: RestorePoint, now_ms: int) -> list[Resto
     prefix = "" if point.author else point.prefix.decode()
     days, rule = shortest_period(bucket.lifecycle.value, prefix) or (0, "")
     if days and point.to_ms + days * DAY_MS <= now_ms:
-        message = (
-            f"The lifecycle rule {rule!r} removes versions {format_count(days, 'day')} "
-            "after they were replaced, so versions from that time may be gone."
+        message = said(
+            t"The lifecycle rule {rule!r} removes versions {format_count(days, 'day')} after they"
+            t" were replaced, so versions from that time may be gone."
         )
         found.append(RestoreWarning("lifecycle", message))
     elif emptied_ms(bucket) > point.to_ms:

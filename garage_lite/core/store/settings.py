@@ -15,6 +15,7 @@ from garage_lite.core.model.settings import Setting
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.table.schema import Update, View
+from garage_lite.core.text.message import said
 
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9._:-]{0,99}", re.ASCII)
 
@@ -63,7 +64,7 @@ class SharedSettings:
             made[:] = [change(before.value)]
             encoded = Setting(before.set(made[0], stamp)).encode()
             if len(encoded) > SHARED_SETTING_BYTES_MAX:
-                raise InvalidArgument(f"The setting {name} is too long.")
+                raise InvalidArgument(said(t"The setting {name} is too long."))
             if row is None and self._catalog.settings_count >= SHARED_SETTINGS_MAX:
                 raise InvalidArgument("There are too many settings.")
             return [Update(key, encoded)]

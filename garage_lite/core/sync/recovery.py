@@ -24,7 +24,7 @@ from garage_lite.core.migrations.losses import recovery_progress
 from garage_lite.core.migrations.messages import recognizable
 from garage_lite.core.sync.digest import Shard
 from garage_lite.core.table.specs import TableGroup
-from garage_lite.core.text.coded import restored
+from garage_lite.core.text.message import restored
 
 TAG = 1
 

@@ -7,7 +7,7 @@ standard library.
     documents     TOML and JSON that an editor or a web page has altered
     card          garage-lite.toml on the memory card
     wifi          the file of wpa_supplicant, and why it has not joined a network
-    coded         messages with a code and values, for translation
+    message       messages that remember their template, for translation
     passwords     which passwords and passphrases are too weak
     placeholders  texts such as $NAME that were saved in place of a secret
     plurals       a count with its noun

@@ -12,6 +12,7 @@ import re
 from typing import Any, Final
 lazy import tomllib
 
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import (
     DASHES,
     DOUBLE_QUOTES,
@@ -137,7 +138,7 @@ def json_problem(error: Exception) -> str:
         cause = "Single quotes instead of double quotes"
     elif character := typographic_character(after[:1]):
         cause = f"Found {character}"
-    return f"{cause} at line {error.lineno}, column {error.colno}"
+    return said(t"{cause:message} at line {error.lineno}, column {error.colno}")
 
 
 def _repair(match: re.Match[str]) -> str:

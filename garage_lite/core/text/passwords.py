@@ -12,7 +12,7 @@ import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 LENGTH_MIN: Final = 10
 LENGTH_MAX: Final = 256

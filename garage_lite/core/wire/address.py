@@ -11,6 +11,7 @@ import re
 from dataclasses import dataclass
 
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import plain, unquote
 
 
@@ -54,20 +55,22 @@ def without_scheme(text: str) -> str:
 def parse_tcp_address(text: str) -> TcpAddress:
     """Parse `host:port` or `[ipv6]:port`. Raises ValueError with a user-facing message."""
     if "://" in text:
-        raise ValueError(f"{text!r} is a URL; expected only host:port, for example [::]:3901")
+        raise ValueError(said(t"{text!r} is a URL; expected only host:port, for example [::]:3901"))
     host, colon, port = text.rpartition(":")
     if not colon or not host:
         raise ValueError(
-            f"{text!r} is not a valid address; expected host:port, for example [::]:3901"
+            said(t"{text!r} is not a valid address; expected host:port, for example [::]:3901")
         )
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host:
-        raise ValueError(f"{text!r}: write an IPv6 address in brackets, for example [::1]:3901")
+        raise ValueError(
+            said(t"{text!r}: write an IPv6 address in brackets, for example [::1]:3901")
+        )
     if not host or any(c.isspace() or c in "[]@/" for c in host):
-        raise ValueError(f"{text!r} has no valid host; expected host:port")
+        raise ValueError(said(t"{text!r} has no valid host; expected host:port"))
     if not (port.isascii() and port.isdigit()) or int(port) > 65535:
-        raise ValueError(f"{text!r} has no valid port; expected a number from 0 to 65535")
+        raise ValueError(said(t"{text!r} has no valid port; expected a number from 0 to 65535"))
     return TcpAddress(host, int(port))
 
 

@@ -17,6 +17,8 @@ from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
+from garage_lite.core.text.message import said
+
 SKEWED_US: Final = 10_000_000
 """Skew that causes a warning."""
 INSANE_US: Final = 3_600_000_000
@@ -63,8 +65,11 @@ def assess_clock(
         if waited_us < GRACE_US:
             return ClockAssessment(
                 ClockState.WAITING,
-                "This node's clock is behind the latest time that the node knows of. Writes are "
-                f"paused until a peer reports its time, or for {GRACE_US // 1000000} seconds.",
+                said(
+                    t"This node's clock is behind the latest time that the node knows of. Writes"
+                    t" are paused until a peer reports its time, or for {GRACE_US // 1000000}"
+                    t" seconds."
+                ),
             )
         return ClockAssessment(
             ClockState.SKEWED,
@@ -75,13 +80,13 @@ def assess_clock(
     skew_us = nearest_median(skews_us)
     if abs(skew_us) <= SKEWED_US:
         return ClockAssessment(ClockState.GOOD)
-    differs = f"This node's clock is {_describe_skew(skew_us)} its peers' clocks"
+    differs = _describe_skew(skew_us)
     is_behind = not plausible or now_us < newest_us - SKEWED_US <= now_us + skew_us
     if abs(skew_us) > INSANE_US and (len(skews_us) > 1 or is_behind):
         return ClockAssessment(
-            ClockState.INSANE, f"{differs}: writes are paused until it is corrected."
+            ClockState.INSANE, said(t"{differs:message}: writes are paused until it is corrected.")
         )
-    return ClockAssessment(ClockState.SKEWED, f"{differs}: correct it.")
+    return ClockAssessment(ClockState.SKEWED, said(t"{differs:message}: correct it."))
 
 
 def median(values: Iterable[float]) -> float:
@@ -99,5 +104,7 @@ def nearest_median(values: Sequence[int]) -> int:
 
 def _describe_skew(skew_us: int) -> str:
     seconds = round(abs(skew_us) / 1_000_000)
-    amount = f"{seconds} seconds" if seconds < 7200 else f"{round(seconds / 3600)} hours"
-    return f"{amount} {'behind' if skew_us > 0 else 'ahead of'}"
+    amount = said(t"{seconds} seconds" if seconds < 7200 else t"{round(seconds / 3600)} hours")
+    if skew_us > 0:
+        return said(t"This node's clock is {amount} behind its peers' clocks")
+    return said(t"This node's clock is {amount} ahead of its peers' clocks")

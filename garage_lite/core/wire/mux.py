@@ -39,7 +39,7 @@ import msgpack
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.ports import Buffer
-from garage_lite.core.text.coded import code_json, restored, shortened
+from garage_lite.core.text.message import restored, shortened, template_json
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WireDamaged
 
 PROTOCOL: Final = b"garage-lite rpc 1"
@@ -369,10 +369,10 @@ def unpack_payload(message: Buffer) -> Any:
 
 
 def pack_error(code: str, message: str, status: int = 0) -> bytes:
-    """Encode an error, truncated to fit in one chunk. The message's code is left out if it is too
-    large."""
+    """Encode an error, truncated to fit in one chunk. The message's template is left out if it
+    is too large."""
     fields = [code[:64], message[:1000], status]
-    packed = pack_payload([*fields, code_json(shortened(message, 1000))])
+    packed = pack_payload([*fields, template_json(shortened(message, 1000))])
     return packed if len(packed) <= CHUNK_BYTES_MAX else pack_payload(fields)
 
 

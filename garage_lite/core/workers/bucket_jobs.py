@@ -27,6 +27,7 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.restore_checks import RestoreWarning
+from garage_lite.core.text.message import from_template, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
@@ -138,7 +139,7 @@ class BucketJob(ABC):
     ) -> None:
         job_id, now_ms = services.entropy.token(8).hex(), services.clock.now_ms()
         self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
-        self.name = f"Bucket {self.kind}{' preview' if preview else ''} {job_id}"
+        self.name = from_template(f"Bucket {self.kind}{' preview' if preview else ''} {{}}", job_id)
         self.bucket, self.is_preview, self.services = bucket, preview, services
         self.confirmed = services.objects.storage.tables.timestamps.confirmation()
 
@@ -241,7 +242,9 @@ class BucketJobs:
             if not (new.is_preview or other.is_preview):
                 raise OperationAborted(other.busy_message)
         if len(self._running) >= RUNNING_MAX:
-            raise TooBusy(f"{RUNNING_MAX} restores or previews are running on this node already.")
+            raise TooBusy(
+                said(t"{RUNNING_MAX} restores or previews are running on this node already.")
+            )
         report.state, report.error, report.can_continue = JobState.RUNNING, None, False
         self._store.add(report.id, report)
         self._store.make_room(JOBS_MAX, partial(min, key=lambda each: not each.is_preview))
@@ -268,7 +271,7 @@ class BucketJobs:
         await running.job.checkpoint()
         await running.run()
         if failed := running.report.failed:
-            running.job.failure = f"{format_count(failed, 'object')} failed."
+            running.job.failure = said(t"{format_count(failed, 'object')} failed.")
 
     async def _finish(self, ended: BucketJob, state: JobState, error: str | None) -> None:
         report = ended.current_report()

@@ -56,6 +56,7 @@ from garage_lite.core.store.versions.rename import rename
 from garage_lite.core.store.versions.rename_plan import RenameRequest
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import map_bounded
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, JobServices, KeyTally
 
@@ -109,7 +110,7 @@ class PurgeJob(BucketJob):
         """Kept for a retry, so that the versions that a failed attempt removed are counted."""
 
     def progress(self) -> str:
-        return f"{format_count(self.report.examined, 'version')} examined"
+        return said(t"{format_count(self.report.examined, 'version')} examined")
 
     def summary(self) -> str:
         return (

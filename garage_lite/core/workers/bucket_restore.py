@@ -43,6 +43,7 @@ from garage_lite.core.store.versions.recovery import (
     QUOTA_FACTOR,
 )
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, BucketReport, JobServices
 from garage_lite.core.workers.restore_actions import RestoreActions
@@ -121,7 +122,7 @@ class RestoreJob(BucketJob):
         return cls(services, bucket, point, preview=False, by=by, interrupted=report)
 
     def progress(self) -> str:
-        return f"{format_count(self.report.examined, 'key')} examined"
+        return said(t"{format_count(self.report.examined, 'key')} examined")
 
     def summary(self) -> str:
         return f"{self.tally('restored').count} restored, {self.tally('deleted').count} deleted"

@@ -14,7 +14,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.limits import PENDING_LEASE_MS
 from garage_lite.core.model.rowkeys import Table, local_row, queued_item_of
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS, TOMBSTONE_DELAY_MS
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 CHECK_SECONDS: Final = 3600

@@ -34,6 +34,7 @@ from garage_lite.core.model.trusted_days import DAYS_MISSED_MAX, NEVER, RESTORED
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.lifecycle_scan import LifecycleScan, LifecycleServices
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -311,7 +312,10 @@ class LifecycleWorker:
         if self._days.waits_after_restore or self.peer_waits_after_restore():
             return WorkerProgress(freeform=["Paused after a restore"])
         run = self._run
-        lines = [f"Objects expired: {run.expired}", f"Multipart uploads aborted: {run.aborted}"]
+        lines = [
+            said(t"Objects expired: {run.expired}"),
+            said(t"Multipart uploads aborted: {run.aborted}"),
+        ]
         if self._days.is_paused:
             lines.insert(0, "Paused because the clock jumped ahead")
         if self._unconfirmed is not None:

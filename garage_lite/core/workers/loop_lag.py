@@ -11,6 +11,7 @@ from collections import deque
 from typing import Final
 
 from garage_lite.core.metrics import Histogram
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 SAMPLE_SECONDS: Final = 1.0
@@ -39,4 +40,6 @@ class LoopLag:
 
     def progress(self) -> WorkerProgress:
         most = max(self._last, default=0) / 1000
-        return WorkerProgress(freeform=(f"at most {most:.1f} ms late within the last minute",))
+        return WorkerProgress(
+            freeform=(said(t"at most {most:.1f} ms late within the last minute"),)
+        )

@@ -15,6 +15,7 @@ from garage_lite.core.errors import DiskFull, NodeError
 from garage_lite.core.health.conditions import OBJECTS_SHOWN_MAX
 from garage_lite.core.health.losses import METADATA_KINDS, OBJECTS_MAX, Loss, LossKind
 from garage_lite.core.model.rowkeys import bucket_of, object_name_of_prefix
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.lost_blocks import LostBlocks
 from garage_lite.core.workers.block.references import (
@@ -91,7 +92,7 @@ class LossWorker:
         await self.tracker.update()
         await self._lost_blocks.update(is_checking=self._is_checking())
         if not self._is_checking() and (count := await self._lost_blocks.restored_count()):
-            self.tracker.note_recovery(f"missing blocks: {count}")
+            self.tracker.note_recovery(said(t"missing blocks: {count}"))
 
     async def work(self) -> StepResult:
         clock = self._store.clock

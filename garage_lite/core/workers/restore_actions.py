@@ -51,7 +51,7 @@ from garage_lite.core.store.versions.recovery import (
     copy_to_current,
     undelete,
 )
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.workers.bucket_jobs import BucketJob
 from garage_lite.core.workers.restore_progress import (
     Phase,
@@ -121,7 +121,7 @@ class RestoreActions:
         default = default_retention(bucket)
         is_final = former_locks(bucket) or (default and default.mode is LockMode.COMPLIANCE)
         what = _NO_SPACE_FOR_MARKERS if self._progress.phase is Phase.REMOVING else _NO_SPACE
-        return f"{what} {_MAKE_ROOM if is_final else _PURGE}"
+        return said(t"{what:message} {_MAKE_ROOM if is_final else _PURGE:message}")
 
     async def _checked_bucket(self) -> Bucket:
         """A write made with this state removes no version, even if versioning is suspended now."""

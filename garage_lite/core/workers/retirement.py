@@ -42,7 +42,7 @@ from garage_lite.core.disk.set_aside import SetAsideRows
 from garage_lite.core.errors import Conflict, DiskFull, GarageLiteError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.layout.version import LayoutVersion
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult
 from garage_lite.core.workers.snapshots import snapshot_name
 

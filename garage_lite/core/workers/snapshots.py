@@ -16,6 +16,7 @@ from garage_lite.core.disk.lsm.snapshot import DATED_NAMES
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 SNAPSHOTS_KEPT: Final = 2
@@ -85,4 +86,4 @@ class SnapshotWorker:
         await asyncio.sleep(min(max(left, 0), POLL_SECONDS))
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._taken} since the start",))
+        return WorkerProgress(freeform=(said(t"{self._taken} since the start"),))

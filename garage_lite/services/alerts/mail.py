@@ -17,6 +17,7 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 from typing import Any, Final
 
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.failures import describe_failure
 from garage_lite.outgoing.trust import own_context
 from garage_lite.services.alerts.webhook import (
@@ -56,23 +57,30 @@ async def mail(settings: Mail, message: AlertMessage) -> None:
     try:
         refused = await _deliver_in_time(settings, email_message)
     except smtplib.SMTPRecipientsRefused as error:
-        text = f"{host} refused the message for {_listed(error.recipients)}."
+        text = said(t"{host} refused the message for {_listed(error.recipients)}.")
         raise _failure(text, *error.recipients.values()) from error
     except smtplib.SMTPResponseException as error:
         is_login = isinstance(error, smtplib.SMTPAuthenticationError)
         what = "the username and password" if is_login else "the message"
         reply = error.smtp_code, error.smtp_error
-        text = f"{host} did not accept {what} ({_reply_text(*reply)})."
+        text = said(t"{host} did not accept {what:message} ({_reply_text(*reply)}).")
         raise _failure(text, reply, may_be_final=isinstance(error, _ABOUT_MESSAGE)) from error
     except ssl.SSLCertVerificationError as error:
         raise MessageRejected(describe_failure(host, error)) from error
     except (smtplib.SMTPNotSupportedError, ValueError) as error:
-        raise MessageRejected(f"The message can't be sent through {host}: {error}") from error
+        raise MessageRejected(
+            said(t"The message can't be sent through {host}: {error:message}")
+        ) from error
     except OSError as error:
-        raise NotSent(f"The message could not be sent through {host}: {error}") from error
+        raise NotSent(
+            said(t"The message could not be sent through {host}: {error:message}")
+        ) from error
     if refused:
         partly = PartlySent(
-            f"{host} refused the message for {_listed(refused)}. It accepted the other recipients."
+            said(
+                t"{host} refused the message for {_listed(refused)}. It accepted the other"
+                t" recipients."
+            )
         )
         partly.deferred = tuple(each for each, reply in refused.items() if not _is_final(*reply))
         raise partly
@@ -110,7 +118,7 @@ async def _deliver_in_time(
         async with asyncio.timeout(MAIL_SECONDS):
             return await asyncio.to_thread(_deliver, settings, email_message, opened)
     except TimeoutError as error:
-        raise NotSent(f"{settings.host} did not respond in time.") from error
+        raise NotSent(said(t"{settings.host} did not respond in time.")) from error
     finally:
         for connection in filter(None, (server.sock for server in opened)):
             with suppress(OSError):

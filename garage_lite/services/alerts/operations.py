@@ -25,7 +25,7 @@ from garage_lite.core.health.events import still_open
 from garage_lite.core.health.kinds import ConditionKind, Details, HealthCondition, finds
 from garage_lite.core.ids import NodeId
 from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.core.text.coded import coded, shortened
+from garage_lite.core.text.message import coded, said, shortened
 from garage_lite.services.alerts.destinations import CHANNELS, LANGUAGES, Destinations
 from garage_lite.services.alerts.dispatcher import FAILURE_KINDS, Dispatcher
 from garage_lite.services.alerts.webhook import SEND_SECONDS, NotSent, ping
@@ -96,7 +96,7 @@ async def update_alert_settings(
         raise bad_request(f"language must be one of {', '.join(LANGUAGES)}")
     away = request.get("awaySeconds")
     if away is not None and not 1 <= away <= AWAY_SECONDS_MAX:
-        raise bad_request(f"awaySeconds must be from 1 to {AWAY_SECONDS_MAX}")
+        raise bad_request(said(t"awaySeconds must be from 1 to {AWAY_SECONDS_MAX}"))
     stored = context.catalog.setting(ALERTS) or {}
     changes: dict[str, object] = {"language": language, "awaySeconds": away}
     if (webhook := request.get("webhook")) is not None:
@@ -316,7 +316,7 @@ def _mail(request: AlertMailRequest, before: dict[str, Any]) -> dict[str, Any]:
     if not _HOST.fullmatch(host) or host.count(":") == 1 or port > 65_535:
         raise bad_request("mail.host and mail.port must be a valid host name and port")
     if not 0 < len(to) <= RECEIVERS_MAX:
-        raise bad_request(f"mail.to must have 1 to {RECEIVERS_MAX} recipients")
+        raise bad_request(said(t"mail.to must have 1 to {RECEIVERS_MAX} recipients"))
     if not all(_ADDRESS.fullmatch(address) for address in (sender, *to)):
         raise bad_request("mail.sender and mail.to must be e-mail addresses")
     if password is None and (host, user) == (before.get("host"), before.get("user")):

@@ -3,7 +3,6 @@ block."""
 
 from __future__ import annotations
 
-import json
 import logging
 import threading
 from collections.abc import Callable
@@ -13,6 +12,7 @@ from garage_lite.core.disk.fs.atomic import NEW_SUFFIX, read_whole, replace_whol
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME
 from garage_lite.core.ports import Files
+from garage_lite.core.records import dumps, loads
 
 log = logging.getLogger(__name__)
 
@@ -39,7 +39,7 @@ class StateFile:
         try:
             self._device = self._files.device(self._directory)
             self._stored = read_whole(self._files, self._path, _BYTES_MAX)
-            document = {} if self._stored is None else json.loads(self._stored)
+            document = {} if self._stored is None else loads(self._stored)
         except (OSError, ValueError, RecursionError) as error:
             log.warning("%s can't be read and is ignored: %s", self._path, error)
             self._stored = b""
@@ -54,7 +54,7 @@ class StateFile:
             known = current()
             self._loaded = {key: value for key, value in self._loaded.items() if key not in known}
             document = self._loaded | {key: value for key, value in known.items() if value}
-            content = json.dumps(document, sort_keys=True).encode() if document else None
+            content = dumps(document, sort_keys=True) if document else None
             if content == self._stored and not self.is_behind:
                 return
             try:

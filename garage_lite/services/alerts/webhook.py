@@ -11,6 +11,7 @@ from typing import Final
 import aiohttp
 
 from garage_lite.core.errors import Unavailable
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.client import SHORT_SECONDS, new_session
 from garage_lite.outgoing.failures import FAILURES, describe_failure, host_of, retry_after_seconds
 from garage_lite.web.admin.handlers.event_messages import AlertMessage
@@ -95,7 +96,7 @@ async def ping(url: str) -> None:
         ):
             _check_status(url, response)
             if (await response.content.read(100)).strip() == _UNKNOWN_CHECK:
-                raise MessageRejected(f"{_host(url)} has no check with this address.")
+                raise MessageRejected(said(t"{_host(url)} has no check with this address."))
 
 
 @contextmanager
@@ -109,7 +110,7 @@ def _explaining(url: str) -> Iterator[None]:
 def _check_status(url: str, response: aiohttp.ClientResponse) -> None:
     if not 200 <= (status := response.status) < 300:
         failure = NotSent if status >= 500 or status in _TEMPORARY_STATUSES else MessageRejected
-        refusal = failure(f"{_host(url)} responded with HTTP status {status}.")
+        refusal = failure(said(t"{_host(url)} responded with HTTP status {status}."))
         refusal.http_status, refusal.retry_after_s = status, retry_after_seconds(response.headers)
         raise refusal
 

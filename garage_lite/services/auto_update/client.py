@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.client import REQUEST_SECONDS, STALL_SECONDS, new_session
 from garage_lite.outgoing.failures import FAILURES, describe_failure, host_of, without_secrets
 from garage_lite.updates.feed import FEED_BYTES_MAX
@@ -55,9 +56,9 @@ async def _get(folder: str, name: str, seconds: float) -> AsyncGenerator[bytes]:
             session.get(url, headers=_HEADERS) as response,
         ):
             if response.status != 200:
-                raise UpdateRefused(f"{shown} can't be downloaded: HTTP {response.status}")
+                raise UpdateRefused(said(t"{shown} can't be downloaded: HTTP {response.status}"))
             while piece := await response.content.read(256 * KIB):
                 yield piece
     except (*FAILURES, ValueError) as error:
         reason = describe_failure(host_of(url), error)
-        raise UpdateRefused(f"{shown} can't be downloaded: {reason}") from None
+        raise UpdateRefused(said(t"{shown} can't be downloaded: {reason:message}")) from None

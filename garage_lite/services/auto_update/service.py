@@ -19,7 +19,7 @@ from garage_lite.core.limits import KIB
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.records import dumps, loads, pack, stored, unpack
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS, Scheduler
@@ -245,7 +245,7 @@ class AutoUpdate:
         if self._settings.mode == "off":
             return DAMAGED if self._is_damaged else None
         if failed := self._failure():
-            return f"Version {failed[0]} is not tried again automatically: {failed[1]}"
+            return said(t"Version {failed[0]} is not tried again automatically: {failed[1]}")
         if overdue := self._overdue_trial():
             return overdue
         if self._stale:
@@ -339,7 +339,7 @@ class AutoUpdate:
                 await asyncio.to_thread(save_settings, files, directory, settings)
             except OSError as error:
                 raise StorageFailed(
-                    f"The update settings can't be saved: {error.strerror}"
+                    said(t"The update settings can't be saved: {error.strerror}")
                 ) from error
             self._settings, self._is_damaged = settings, False
 
@@ -521,7 +521,7 @@ class AutoUpdate:
         self._install_at_s = self._after(retry if error else pause)
         if error:
             self._failed_attempts += 1
-            self._set_error(f"The last attempt to install failed: {error}")
+            self._set_error(said(t"The last attempt to install failed: {error:message}"))
             if self._failed_attempts >= FAILED_ATTEMPTS_MAX and (release := self._last_offered):
                 self._failures = self._failures._replace(
                     install_version=release.version, install_problem=self._error

@@ -19,7 +19,7 @@ from garage_lite import __version__
 from garage_lite.core.errors import UpdateRefused
 from garage_lite.core.lsm.manifest import FORMAT
 from garage_lite.core.ports import Clock, Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.runner import WorkerRunner
 from garage_lite.privileged.client import PrivilegedClient

@@ -6,7 +6,7 @@ from typing import Final
 
 from garage_lite.core.health.backups import FRIEND_PREFIX, INTERVAL_SECONDS_MIN, BackupSchedule
 from garage_lite.core.schedule import Schedule
-from garage_lite.core.text.coded import value_of
+from garage_lite.core.text.message import value_of
 
 RETRY_SECONDS: Final = 3600
 """Delay after a failed run, unless the interval is shorter."""

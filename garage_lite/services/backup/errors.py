@@ -3,7 +3,7 @@
 from typing import Final
 
 from garage_lite.core.errors import NodeError
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 
 
 class BackupFailed(NodeError):

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.errors import InvalidArgument, StorageFailed
+from garage_lite.core.text.message import joined, said
 from garage_lite.services.backup.contents import blobs_of
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import Host
@@ -50,7 +51,7 @@ class DataMissing(BackupFailed):
 
     def __init__(self, cause: str = "", options: str = "") -> None:
         """`options` names the command's options that would restore the rest."""
-        super().__init__(f"{cause} {options}".rstrip())
+        super().__init__(joined([cause, options]))
         self.cause = cause
 
 
@@ -87,8 +88,10 @@ def choose(
         )
         if not found:
             raise BackupFailed(
-                f"There is no backup from {format_utc(at_ms)} or earlier. The oldest one is from"
-                f" {shown_time(earliest)}."
+                said(
+                    t"There is no backup from {format_utc(at_ms)} or earlier. The oldest one is"
+                    t" from {shown_time(earliest)}."
+                )
             )
     complete = next((each for each in found if each.is_complete), None)
     if last_complete:
@@ -98,10 +101,13 @@ def choose(
         return complete
     chosen = found[0]
     if not chosen.is_complete and not partial:
-        which = "newest backup" if at_ms is None else f"backup from {shown_time(chosen)}"
+        which = "newest backup" if at_ms is None else said(t"backup from {shown_time(chosen)}")
         older = ", or --last-complete for the older, complete one" if complete else ""
         raise DataMissing(
-            f"The {which} is incomplete. {chosen.problems[0]}. Nothing was changed.",
+            said(
+                t"The {which:message} is incomplete. {chosen.problems[0]:message}. Nothing was"
+                t" changed."
+            ),
             f"Pass --partial to restore everything else{older}.",
         )
     return chosen
@@ -294,12 +300,17 @@ async def set_retention(
     """
     if not retention.is_valid:
         raise InvalidArgument(
-            f"A backup keeps at least the last generation, and at most {COUNT_MAX} of each kind."
+            said(
+                t"A backup keeps at least the last generation, and at most {COUNT_MAX} of each"
+                t" kind."
+            )
         )
     async with claim_repository(host, location, claimant, create=False) as repository:
         if len(repository.damaged_roots) == 2:
             raise BackupDamaged(
-                f"The index of the backup in {location.address} is damaged. Run a backup first."
+                said(
+                    t"The index of the backup in {location.address} is damaged. Run a backup first."
+                )
             )
         root = replace(repository.root, retention=retention)
         root = root.retained(claimant.is_repairing, claimant.holds)

@@ -25,7 +25,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Alias, Bucket
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.model.rowkeys import Table, catalog_row
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.services.backup.location import Ancestry
 from garage_lite.services.backup.repository.root import Generation
 
@@ -118,7 +118,7 @@ class NodeHistory:
             "losses": [[loss.kind.value, loss.at_ms, list(loss.details)] for loss in losses],
         }
         causes = "; ".join(": ".join([_words(loss), *loss.details[:1]]) for loss in losses)
-        problem = f"The node has a loss that is not accepted yet ({causes}). {ADVICE}"
+        problem = said(t"The node has a loss that is not accepted yet ({causes}). {ADVICE:message}")
         return history, [with_code(problem, "backup.own_loss")] if losses else []
 
 

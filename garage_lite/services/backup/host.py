@@ -23,6 +23,7 @@ from garage_lite.core.errors import DiskNotResponding
 from garage_lite.core.executor import ThreadPool
 from garage_lite.core.health.backups import TRIAL_MARKER
 from garage_lite.core.ports import Clock, Entropy, Files
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.errors import BackupFailed, BackupInUse
 from garage_lite.system import SystemClock, SystemEntropy
 
@@ -48,8 +49,11 @@ class Host:
         try:
             if not try_lock(descriptor, shared=not to_write):
                 raise BackupInUse(
-                    f"{path} is in use by another backup, verification or restore. Try again when"
-                    " that has finished. `garage-lite backup pause` stops a scheduled one."
+                    said(
+                        t"{path} is in use by another backup, verification or restore. Try again"
+                        t" when that has finished. `garage-lite backup pause` stops a scheduled"
+                        t" one."
+                    )
                 )
             yield
         finally:
@@ -172,7 +176,7 @@ class InThread(Protocol):
 
 def _not_responding(disk: Disk) -> BackupFailed:
     return BackupFailed(
-        f"The disk of {disk.path} is not responding. Check its cable and its power supply."
+        said(t"The disk of {disk.path} is not responding. Check its cable and its power supply.")
     )
 
 

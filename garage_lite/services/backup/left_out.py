@@ -16,6 +16,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import LEFT_OUT_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.guests import is_guest_bucket
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import printable
 lazy from garage_lite.services.backup.repository.root import Generation, Root
 lazy from garage_lite.web.admin.api.backup import BackupNamedBucket
@@ -62,11 +63,13 @@ def _find(buckets: Sequence[Named], text: str) -> bytes:
     shown = printable(text[:200])
     if not found:
         raise InvalidArgument(
-            f'There is no bucket "{shown}" to back up. `garage-lite bucket list` shows the buckets.'
-            " Those with friends' backups are always left out."
+            said(
+                t'There is no bucket "{shown}" to back up. `garage-lite bucket list` shows the'
+                t" buckets. Those with friends' backups are always left out."
+            )
         )
     if len(found) > 1:
-        raise InvalidArgument(f'Several buckets are called "{shown}". Give the id instead.')
+        raise InvalidArgument(said(t'Several buckets are called "{shown}". Give the id instead.'))
     return found[0].id
 
 
@@ -82,7 +85,7 @@ def choose(
     ids = {*before, *more} - fewer
     chosen = {each.id: each.label for each in buckets if each.id in ids}
     if len(chosen) > LEFT_OUT_MAX:
-        raise InvalidArgument(f"A backup can leave out at most {LEFT_OUT_MAX} buckets.")
+        raise InvalidArgument(said(t"A backup can leave out at most {LEFT_OUT_MAX} buckets."))
     return chosen
 
 
@@ -116,9 +119,13 @@ def absence(root: Root, generation: Generation, bucket: bytes) -> str | None:
     """Return why a generation has none of a bucket's files, if it was left out."""
     if (name := left_out_of(generation).get(bucket)) is None:
         return None
-    text = f"The bucket {printable(name)} was left out of this backup, which has none of its files."
+    text = said(
+        t"The bucket {printable(name)} was left out of this backup, which has none of its files."
+    )
     if any(bucket not in left_out_of(each) for each in root.generations):
-        return f"{text} Other generations may have them; see `garage-lite backup list`."
+        return said(
+            t"{text:message} Other generations may have them; see `garage-lite backup list`."
+        )
     return text
 
 

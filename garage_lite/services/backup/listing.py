@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from garage_lite.core.health.backups import DamagedGeneration
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.left_out import buckets_json, left_out_of
 from garage_lite.services.backup.opening.connect import Description
 from garage_lite.services.backup.repository.backend import WrongPassphrase
@@ -20,7 +21,7 @@ def generations_json(
     """Return the result of ListBackupGenerations. Raises WrongPassphrase."""
     if found.root is None:
         raise WrongPassphrase(
-            f"The backup in {found.address} is encrypted, and its passphrase is needed."
+            said(t"The backup in {found.address} is encrypted, and its passphrase is needed.")
         )
     lacking = {each.made_ms for each in damaged if each.backup == found.root.id}
     return {

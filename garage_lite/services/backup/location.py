@@ -13,6 +13,7 @@ from urllib.parse import unquote as unescape
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.mass_changes import Hold
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 lazy from garage_lite.core.block.pacing import TokenBucket
@@ -192,10 +193,12 @@ def split_s3_address(address: str) -> tuple[str, str, str]:
     server, path = split_url(address)
     bucket, *folders = [each for each in unescape(path).split("/") if each] or [""]
     if not _BUCKET.fullmatch(bucket):
-        raise InvalidArgument(f"The address needs a bucket, as in {server}/BUCKET/PREFIX.")
+        raise InvalidArgument(said(t"The address needs a bucket, as in {server}/BUCKET/PREFIX."))
     prefix = "".join(f"{each}/" for each in folders)
     if {".", ".."} & {*folders} or not prefix.isprintable():
         raise InvalidArgument("The prefix must not have control characters, or . or .. as a part.")
     if len(prefix.encode()) > _PREFIX_BYTES_MAX:
-        raise InvalidArgument(f"The prefix must not be longer than {_PREFIX_BYTES_MAX} bytes.")
+        raise InvalidArgument(
+            said(t"The prefix must not be longer than {_PREFIX_BYTES_MAX} bytes.")
+        )
     return server, bucket, prefix

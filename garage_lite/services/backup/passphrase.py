@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.core.wire.pairing.wordlist import all_words, new_phrase, normalize_phrase
 

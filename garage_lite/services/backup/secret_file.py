@@ -16,6 +16,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.migrations.backups import FORMER_PASSPHRASE, backup_secrets
 from garage_lite.core.ports import Files
 from garage_lite.core.records import dumps, loads, pack, unpack
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.passphrase import as_generated, normal_passphrase
 
 log = logging.getLogger(__name__)
@@ -162,7 +163,9 @@ class SecretFile:
         try:
             await asyncio.to_thread(self._write, _encode(by_address))
         except OSError as error:
-            raise StorageFailed(f"{self._path} can't be written: {error.strerror}.") from error
+            raise StorageFailed(
+                said(t"{self._path} can't be written: {error.strerror:message}.")
+            ) from error
         self._by_address = by_address
 
     def _write(self, content: bytes) -> None:

@@ -33,6 +33,7 @@ from garage_lite.core.health.backups import (
     ScheduleOptions,
 )
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.message import joined, said
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.core.text.placeholders import is_placeholder
 from garage_lite.node import Node
@@ -69,7 +70,7 @@ SOURCE_OPERATION: Final = "BackupSource"
 CHECK_SECONDS: Final = 45.0
 """Time for testing an off-site destination. It is shorter than the command line's timeout."""
 _RIGHTS_ADVICE: Final = (
-    " The user who runs the node must be able to write there. The packaged service runs as"
+    "The user who runs the node must be able to write there. The packaged service runs as"
     " garage-lite, and can write only below /srv, /mnt and /media."
 )
 PENDING_MAX: Final = 32
@@ -284,7 +285,9 @@ class BackupService(Destinations):
             if not await asyncio.to_thread(remove) and not self.node.platform.is_trial_restore:
                 raise NotAllowedHere("This node is not a trial restore.")
         except OSError as error:
-            raise StorageFailed(f"{directory} can't be written: {error.strerror}.") from error
+            raise StorageFailed(
+                said(t"{directory} can't be written: {error.strerror:message}.")
+            ) from error
 
     # --- changes of the schedule
 
@@ -430,8 +433,14 @@ class BackupService(Destinations):
         self.refuse_in_trial()
         chosen = [self.dispatcher.runner(each) for each in self.chosen(address)]
         if all(each.is_paused for each in chosen):
-            which = "All backups are" if address is None else f"Backups into {address} are"
-            raise NotAllowedHere(f"{which} paused. Resume them with `garage-lite backup resume`.")
+            paused = (
+                "All backups are paused."
+                if address is None
+                else said(t"Backups into {address} are paused.")
+            )
+            raise NotAllowedHere(
+                said(t"{paused:message} Resume them with `garage-lite backup resume`.")
+            )
         return [each for each in chosen if not each.is_paused]
 
     def run_now(self, address: str | None = None) -> None:
@@ -483,10 +492,10 @@ async def _checking(address: str) -> AsyncIterator[None]:
         async with asyncio.timeout(None if address.startswith("/") else CHECK_SECONDS):
             yield
     except TimeoutError as error:
-        raise InvalidArgument(f"{address} does not respond.") from error
+        raise InvalidArgument(said(t"{address} does not respond.")) from error
     except BackupFailed as error:
         is_denied = getattr(error.__cause__, "errno", None) in (errno.EACCES, errno.EROFS)
-        message = error.message + _RIGHTS_ADVICE if is_denied else error.message
+        message = joined([error.message, _RIGHTS_ADVICE]) if is_denied else error.message
         raise InvalidArgument(message) from error
 
 

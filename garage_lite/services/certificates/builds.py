@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import said
 from garage_lite.services.certificates.providers import DEBIAN_VERSION, PROVIDERS
 from garage_lite.services.certificates.settings import HttpsSettings
 
@@ -53,9 +54,9 @@ class LegoBuild(NamedTuple):
         # Gandi issues no more API keys, but an old build can use one that exists.
         if not code or self.supports(code) or "GANDIV5_API_KEY" in values:
             return None
-        return (
-            f"The installed lego can't use {PROVIDERS[code].title}. Install the current release of"
-            " lego 5, or use HTTP-01."
+        return said(
+            t"The installed lego can't use {PROVIDERS[code].title}. Install the current release of"
+            t" lego 5, or use HTTP-01."
         )
 
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.net.lan.port_mapping import PortMapper, Router
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.discovery.port_mapping import RouterRefused
 
 ADDRESS_SECONDS: Final = 2.0
@@ -32,7 +33,7 @@ class WebPortForwarding:
         if not self._is_started:
             self._is_started = True
             for port, mapper in self._mappers.items():
-                mapper.start(wanted, f"The router does not forward port {port}")
+                mapper.start(wanted, said(t"The router does not forward port {port}"))
 
     async def stop(self) -> None:
         self._is_started = False
@@ -45,8 +46,11 @@ class WebPortForwarding:
             for port, mapper in self._mappers.items():
                 if (await mapper.open()).port != port:
                     raise RouterRefused(
-                        f"The router does not forward port {port}: it is reserved, or forwarded to"
-                        " another device. Forward it in the router's own settings."
+                        said(
+                            t"The router does not forward port {port}: it is reserved, or"
+                            t" forwarded to another device. Forward it in the router's own"
+                            t" settings."
+                        )
                     )
         except Unavailable:
             await self.close()

@@ -21,6 +21,7 @@ from garage_lite.core.disk.fs import foreign
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.net.programs import run_program
 from garage_lite.core.ports import Entropy
+from garage_lite.core.text.message import joined, said
 from garage_lite.outgoing.settings import OutgoingSettings, current_settings
 from garage_lite.services.certificates.builds import DEBIAN, LegoBuild, compiled_providers, identify
 from garage_lite.services.certificates.cname import wildcard_ttl
@@ -159,7 +160,7 @@ def explain(output: str, secrets: Iterable[str]) -> str:
             detail = detail.replace(spelling, "***")
     detail = " ".join("".join(c if c.isprintable() else " " for c in detail).split())
     detail = detail.rpartition("one or more domains had a problem: ")[2]
-    return f"{cause} Details: {detail[:DETAIL_CHARS_MAX] or 'none'}"
+    return said(t"{cause:message} Details: {detail[:DETAIL_CHARS_MAX] or 'none'}")
 
 
 def _secrets(settings: HttpsSettings) -> list[str]:
@@ -261,11 +262,11 @@ class Lego:
                 output = output if _NO_RECORD.search(_last_message(second)) else second
         if status < 0:
             raise OrderFailed(
-                f"lego was killed by signal {-status}. The machine may be out of memory."
+                said(t"lego was killed by signal {-status}. The machine may be out of memory.")
             )
         if status:
             problem = build.provider_problem(settings) if challenge == DNS_01 else None
-            raise OrderFailed(f"{problem or ''} {explain(output, _secrets(settings))}".lstrip())
+            raise OrderFailed(joined([problem or "", explain(output, _secrets(settings))]))
         try:
             pem = await asyncio.to_thread(_take_pair, home / "certificates", name)
             return Issued(pem, read_leaf(pem).expires_ms)
@@ -305,10 +306,10 @@ async def _run(
     try:
         return await run_program([str(program), *words], environment, str(home), seconds)
     except TimeoutError as error:
-        raise OrderFailed(f"lego did not finish within {seconds // 60} minutes.") from error
+        raise OrderFailed(said(t"lego did not finish within {seconds // 60} minutes.")) from error
     except OSError as error:
         raise _cannot_run(program, error) from error
 
 
 def _cannot_run(program: Path, error: OSError) -> OrderFailed:
-    return OrderFailed(f"{program} can't be run: {error.strerror}.", is_local=True)
+    return OrderFailed(said(t"{program} can't be run: {error.strerror:message}."), is_local=True)

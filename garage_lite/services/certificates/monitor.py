@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from garage_lite.core.records import pack, stored, unpack
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -53,12 +54,14 @@ class DomainHistory:
             return self
         evidence, problem = dict(self.evidence), ""
         if not seen.addresses:
-            problem = f"{seen.domain} has no A or AAAA record. Create one at your DNS provider."
+            problem = said(
+                t"{seen.domain} has no A or AAAA record. Create one at your DNS provider."
+            )
         elif below := seen.wildcard_addresses:
             if set(below) & set(seen.addresses):
                 evidence["*"] = _MATCHED
             elif "*" in evidence:
-                problem = f"*.{seen.domain} points to {below[0]}, but {seen.domain} does not."
+                problem = said(t"*.{seen.domain} points to {below[0]}, but {seen.domain} does not.")
         for kind in ("AAAA", "A"):
             addresses = [each for each in seen.addresses if (":" in each) == (kind == "AAAA")]
             replies = {reply for each in addresses for reply in seen.replies[each].values()}
@@ -67,9 +70,9 @@ class DomainHistory:
             elif {seen.router_address, *seen.own_addresses}.intersection(addresses):
                 evidence[kind] = _MATCHED
             elif addresses and _is_wrong(seen, addresses, replies, evidence.get(kind)):
-                problem = (
-                    f"{seen.domain} points to {addresses[0]}, which does not lead to this node."
-                    " Check the DNS record and the router's port forwarding."
+                problem = said(
+                    t"{seen.domain} points to {addresses[0]}, which does not lead to this node."
+                    t" Check the DNS record and the router's port forwarding."
                 )
         failures = min(self.failures + 1, FAILURES_TO_ALERT) if problem else 0
         return DomainHistory(self.domain, evidence, failures, problem)

@@ -10,6 +10,7 @@ from garage_lite.context.node import NodeContext
 from garage_lite.context.services import NodeServices
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.net.rpc.session import RpcRequest
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import available, bad_request
@@ -178,7 +179,7 @@ async def check_domain(
     """Check a domain. No setting changes."""
     text, challenge = request["domain"], request.get("challenge") or HTTP_01
     if challenge not in (HTTP_01, DNS_01):
-        raise bad_request(f"`challenge` must be {HTTP_01} or {DNS_01}")
+        raise bad_request(said(t"`challenge` must be {HTTP_01} or {DNS_01}"))
     # The names below a domain are always served, so `*.example.org` asks for nothing more.
     scheme, separator, name = text.strip().rpartition("://")
     domain = parse_domain(scheme + separator + name.removeprefix("*."))

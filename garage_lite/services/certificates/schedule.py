@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 from garage_lite.core.backoff import backoff
 from garage_lite.core.records import stored
+from garage_lite.core.text.message import said
 
 MINUTE_MS: Final = 60_000
 HOUR_MS: Final = 60 * MINUTE_MS
@@ -70,10 +71,13 @@ class CertificateRecord:
 
     def alert_text(self, name: str, now_ms: int) -> str:
         if not self.expires_ms:
-            return f"{name} has no certificate. {self.error}"
+            return said(t"{name} has no certificate. {self.error:message}")
         day = datetime.fromtimestamp(self.expires_ms // 1000, UTC).date().isoformat()
         verb = "expires" if self.is_valid(now_ms) else "expired"
-        return f"The certificate for {name} {verb} on {day} and was not renewed. {self.error}"
+        return said(
+            t"The certificate for {name} {verb:message} on {day} and was not renewed."
+            t" {self.error:message}"
+        )
 
     def state(self, now_ms: int) -> Literal["pending", "valid", "failed", "expired"]:
         if self.is_valid(now_ms):

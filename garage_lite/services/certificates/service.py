@@ -22,6 +22,7 @@ from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.records import dumps, loads, pack, unpack
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.host_names import HostNames, all_conflicts
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -157,7 +158,9 @@ class HttpsService:
         except FileNotFoundError:
             pass
         except _UNREADABLE as error:
-            self._load_error = f"{path} can't be read ({error}). Set the domain again."
+            self._load_error = said(
+                t"{path} can't be read ({error:message}). Set the domain again."
+            )
             log.error("%s", self._load_error)
 
     async def stop(self, drain_seconds: float) -> None:
@@ -251,7 +254,7 @@ class HttpsService:
             raise self._write_error(error) from error
 
     def _write_error(self, error: OSError) -> DataDirError:
-        return DataDirError(f"can't write to {self._directory}: {error.strerror}")
+        return DataDirError(said(t"can't write to {self._directory}: {error.strerror:message}"))
 
     def _make_directory(self) -> None:
         self._directory.mkdir(mode=0o700, exist_ok=True)
@@ -351,8 +354,10 @@ class HttpsService:
         found += [each.text for each in self._conflicts()[:ALERTS_MAX]]
         if (excess := len(self._wanted()) - names.CERTIFICATES_MAX) > 0:
             found.append(
-                f"A node keeps at most {names.CERTIFICATES_MAX} certificates. Website names"
-                f" without one: {excess}."
+                said(
+                    t"A node keeps at most {names.CERTIFICATES_MAX} certificates. Website names"
+                    t" without one: {excess}."
+                )
             )
         return [error for error in found if error]
 
@@ -415,7 +420,9 @@ class HttpsService:
         if name is None or (now_ms is None and not self._is_requested):
             return POLL_SECONDS
         self._ordering, self._stage = name, OrderStage.WAITING
-        return Job(f"Certificate {name}", partial(self._order, name), partial(self._finish, name))
+        return Job(
+            said(t"Certificate {name}"), partial(self._order, name), partial(self._finish, name)
+        )
 
     async def _follow_renewal_info(self, now_ms: int) -> None:
         """Make the certificates due that the authority wants replaced, such as revoked ones."""
@@ -461,7 +468,9 @@ class HttpsService:
         except OrderFailed as error:
             self._record_failure(name, error)
         except (OSError, ConfigError) as error:
-            self._record_failure(name, OrderFailed(f"The node can't store it: {error}."))
+            self._record_failure(
+                name, OrderFailed(said(t"The node can't store it: {error:message}."))
+            )
 
     async def _finish(self, name: str, _: JobState, unexpected: str | None) -> None:
         if unexpected is not None:
@@ -488,7 +497,9 @@ class HttpsService:
         http_error = self.ports.http_error
         if settings.challenge == HTTP_01:
             if http_error:
-                raise OrderFailed(f"{HTTP_01} needs the HTTP port. {http_error}", is_local=True)
+                raise OrderFailed(
+                    said(t"{HTTP_01} needs the HTTP port. {http_error:message}"), is_local=True
+                )
             return await self.lego.obtain(settings, name, HTTP_01)
         try:
             return await self.lego.obtain(settings, name, DNS_01)
@@ -499,7 +510,10 @@ class HttpsService:
             try:
                 return await self.lego.obtain(settings, name, HTTP_01)
             except OrderFailed as second:
-                both = f"With {DNS_01}: {first.message} With {HTTP_01}: {second.message}"
+                both = said(
+                    t"With {DNS_01}: {first.message:message} With {HTTP_01}:"
+                    t" {second.message:message}"
+                )
                 raise OrderFailed(both) from second
 
     # --- other nodes

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from garage_lite.core.errors import BadRequest
 from garage_lite.core.model.host_names import LABEL, is_domain
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.services.certificates.providers import PROVIDERS
 from garage_lite.web.site.host import ascii_name
@@ -54,7 +55,7 @@ def validated(settings: HttpsSettings) -> HttpsSettings:
     domain, email = parse_domain(settings.domain), settings.email.strip()
     found = _EMAIL.fullmatch(email)
     if email and (found is None or not is_domain(found[1].lower())):
-        raise BadRequest(f"{_quoted(email)} is not an email address.")
+        raise BadRequest(said(t"{_quoted(email)} is not an email address."))
     if not settings.accept_terms:
         raise BadRequest(
             "You must accept the certificate authority's terms of service to get certificates."
@@ -69,9 +70,9 @@ def validated(settings: HttpsSettings) -> HttpsSettings:
     if settings.challenge == DNS_01:
         return _with_provider(settings)
     if settings.challenge != HTTP_01:
-        raise BadRequest(f"The challenge must be {HTTP_01} or {DNS_01}.")
+        raise BadRequest(said(t"The challenge must be {HTTP_01} or {DNS_01}."))
     if settings.dns_provider or settings.dns_credentials or settings.dns_resolver:
-        raise BadRequest(f"DNS settings only apply to the challenge {DNS_01}.")
+        raise BadRequest(said(t"DNS settings only apply to the challenge {DNS_01}."))
     return settings
 
 
@@ -81,19 +82,27 @@ def parse_domain(text: str) -> str:
         re.sub(r"^https?://", "", plain(unquote(text)).lower()).removesuffix("/").removesuffix(".")
     )
     if name.startswith("*."):
-        raise BadRequest(f"Enter the domain without `*.`. The challenge {DNS_01} adds a wildcard.")
+        raise BadRequest(
+            said(t"Enter the domain without `*.`. The challenge {DNS_01} adds a wildcard.")
+        )
     name = ascii_name(name)
     if _is_address(name):
-        raise BadRequest(f"{_quoted(text)} is an IP address. Enter a domain, such as example.org.")
+        raise BadRequest(
+            said(t"{_quoted(text)} is an IP address. Enter a domain, such as example.org.")
+        )
     if not is_domain(name):
         raise BadRequest(
-            f"{_quoted(text)} is not a domain. Enter a name such as example.org, without a port or"
-            " a path."
+            said(
+                t"{_quoted(text)} is not a domain. Enter a name such as example.org, without a"
+                t" port or a path."
+            )
         )
     if name.endswith(_LOCAL_SUFFIXES):
-        raise BadRequest(f"{name} only exists on the local network, so it can't get a certificate.")
+        raise BadRequest(
+            said(t"{name} only exists on the local network, so it can't get a certificate.")
+        )
     if len(name) > DOMAIN_CHARS_MAX:
-        raise BadRequest(f"The domain is longer than {DOMAIN_CHARS_MAX} characters.")
+        raise BadRequest(said(t"The domain is longer than {DOMAIN_CHARS_MAX} characters."))
     return name
 
 
@@ -115,7 +124,7 @@ def _directory_url(text: str) -> str:
         host, is_valid = "", False
     is_host = _is_address(host) or re.fullmatch(rf"{LABEL}(\.{LABEL})*", host)
     if not (is_valid and is_host and re.fullmatch(rf"[!-~]{{1,{VALUE_CHARS_MAX}}}", url)):
-        raise BadRequest(f"The ACME directory {_quoted(text)} is not an https:// URL.")
+        raise BadRequest(said(t"The ACME directory {_quoted(text)} is not an https:// URL."))
     return url
 
 
@@ -124,23 +133,27 @@ def _with_provider(settings: HttpsSettings) -> HttpsSettings:
     provider = PROVIDERS.get(code)
     if provider is None:
         raise BadRequest(
-            f"{_quoted(code)} is not a supported DNS provider. `garage-lite domain providers`"
-            " lists them."
+            said(
+                t"{_quoted(code)} is not a supported DNS provider. `garage-lite domain providers`"
+                t" lists them."
+            )
         )
     allowed = (*provider.required, *provider.optional)
     values = {name: trim(value) for name, value in settings.dns_credentials.items()}
     for name, value in values.items():
         if name not in allowed:
             raise BadRequest(
-                f"{code} has no setting {_quoted(name)}. It has: {', '.join(allowed)}."
+                said(t"{code} has no setting {_quoted(name)}. It has: {', '.join(allowed)}.")
             )
         if len(value) > VALUE_CHARS_MAX or not value.isprintable():
-            raise BadRequest(f"{name} must be one line of at most {VALUE_CHARS_MAX} characters.")
+            raise BadRequest(
+                said(t"{name} must be one line of at most {VALUE_CHARS_MAX} characters.")
+            )
     values = {name: value for name, value in values.items() if value}
     if missing := [name for name in provider.required if name not in values]:
-        raise BadRequest(f"{code} needs {', '.join(missing)}.")
+        raise BadRequest(said(t"{code} needs {', '.join(missing)}."))
     if not values:
-        raise BadRequest(f"{code} needs {' or '.join(provider.optional[:-1])}.")
+        raise BadRequest(said(t"{code} needs {' or '.join(provider.optional[:-1])}."))
     resolver = _resolver(plain(settings.dns_resolver))
     return replace(settings, dns_provider=code, dns_credentials=values, dns_resolver=resolver)
 
@@ -150,7 +163,9 @@ def _resolver(text: str) -> str:
         return ""
     host, port = (text, "53") if _is_address(text) else text.rpartition(":")[::2]
     if not (_is_address(host) and re.fullmatch(r"[0-9]{1,5}", port) and 0 < int(port) < 65_536):
-        raise BadRequest(f"The DNS resolver {_quoted(text)} is not an IP address with a port.")
+        raise BadRequest(
+            said(t"The DNS resolver {_quoted(text)} is not an IP address with a port.")
+        )
     host = host.strip("[]")
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
 from garage_lite.core.errors import Unavailable
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.discovery.reachability import is_public
 from garage_lite.services.dynamic_dns.settings import DUCKDNS, DUCKDNS_DOMAIN, DnsSettings
 
@@ -101,14 +102,14 @@ def check_answer(settings: DnsSettings, status: int, body: str, wait_s: int = 0)
     if code in ("911", "dnserr", "servererror") or status >= 500 or status in _TEMPORARY_STATUSES:
         message = "The provider has a temporary problem."
     elif status in (401, 403):
-        message = (
-            f"The update server responds with HTTP status {status}. The provider may have an"
-            " outage, or the credentials may be wrong."
+        message = said(
+            t"The update server responds with HTTP status {status}. The provider may have an"
+            t" outage, or the credentials may be wrong."
         )
     elif status >= 300:
-        message = (
-            f"The update server responds with HTTP status {status}. The provider may have an"
-            " outage, or the server's address may be wrong."
+        message = said(
+            t"The update server responds with HTTP status {status}. The provider may have an"
+            t" outage, or the server's address may be wrong."
         )
     else:
         message = "The update server's answer is not one of this protocol."

@@ -12,7 +12,7 @@ from garage_lite.core.errors import StorageFailed
 from garage_lite.core.migrations.dynamic_dns import dynamic_dns
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import pack, unpack
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.discovery.reachability import is_public, public_ipv6
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles
@@ -158,7 +158,8 @@ def _storage_error(error: OSError) -> StorageFailed:
     return StorageFailed(
         coded(
             "ddns.file",
-            "The file of the dynamic DNS settings can't be used: {reason}",
-            reason=error.strerror or str(error),
+            t"The file of the dynamic DNS settings can't be used:"
+            t" {error.strerror or str(error):message}",
+            names="reason",
         )
     )

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from garage_lite.core.errors import GarageLiteError, InvalidArgument
 from garage_lite.core.records import stored
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.core.wire.discovery.reachability import is_local
 from garage_lite.web.site.host import ascii_name

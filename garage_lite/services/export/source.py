@@ -15,7 +15,7 @@ from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import object_name_of, timestamp_of
 from garage_lite.core.ports import Buffer
 from garage_lite.core.store.objects.sse_c import CustomerKey
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 
 LOOKAHEAD_MAX: Final = 1000
 """Maximum number of entries searched for a key that makes an earlier key a directory."""

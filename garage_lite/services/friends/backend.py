@@ -15,6 +15,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import BUSY, PeerFailed
@@ -245,14 +246,17 @@ class FriendBackend:
         if error.code == "QuotaExceeded":
             return self._full()
         if error.code == "DiskFull":
-            return DestinationFull(f"The disk of {self.address} is full.")
+            return DestinationFull(said(t"The disk of {self.address} is full."))
         if error.code == protocol.NO_SPACE:
             return no_space(self.address)
         if error.code == "ClusterKeyUnavailable":
             return DestinationUnreachable(
-                f"{self.address} has also encrypted this backup with its own cluster key, and lacks"
-                " that key now. Ask your friend to import it under Settings > Security. If it is"
-                " lost, your friend must delete this backup, and you must pair again."
+                said(
+                    t"{self.address} has also encrypted this backup with its own cluster key, and"
+                    t" lacks that key now. Ask your friend to import it under Settings > Security."
+                    t" If it is lost, your friend must delete this backup, and you must pair"
+                    t" again."
+                )
             )
         kind = DestinationUnreachable if error.status == 503 else BackupFailed
         why = printable(error.message[:300])
@@ -260,12 +264,14 @@ class FriendBackend:
 
     def _full(self) -> DestinationFull:
         return DestinationFull(
-            f"The space at {self.address} is full. Ask your friend for more. Files that were"
-            f" deleted or replaced there still count for {protocol.VAULT_DAYS} days."
+            said(
+                t"The space at {self.address} is full. Ask your friend for more. Files that were"
+                t" deleted or replaced there still count for {protocol.VAULT_DAYS} days."
+            )
         )
 
     def _failure(self, why: str, kind: type[BackupFailed] = BackupFailed) -> BackupFailed:
-        return kind(f"A call to {self.address} has failed: {why}")
+        return kind(said(t"A call to {self.address} has failed: {why:message}"))
 
 
 async def _read_piece(
@@ -296,21 +302,25 @@ async def _read_piece(
 
 
 def no_space(address: str) -> BackupFailed:
-    return BackupFailed(f"{address} offers no space for a backup.")
+    return BackupFailed(said(t"{address} offers no space for a backup."))
 
 
 def unreachable(address: str, error: Exception) -> BackupFailed:
     why = printable(str(error)[:1000]) or "no answer"
     if is_refusal(error):
         return BackupFailed(
-            f"{address} no longer knows this box, perhaps because it was restored from a backup."
-            " Remove the friend and pair again."
+            said(
+                t"{address} no longer knows this box, perhaps because it was restored from a"
+                t" backup. Remove the friend and pair again."
+            )
         )
     if isinstance(error, NotKnown):
         return NotRecognized(
-            f"{address} does not know this box. Your friend may have removed it, or another device"
-            f" has that address now: {why}"
+            said(
+                t"{address} does not know this box. Your friend may have removed it, or another"
+                t" device has that address now: {why:message}"
+            )
         )
     return DestinationUnreachable(
-        f"{address} can't be reached. Ask your friend whether the box is on: {why}"
+        said(t"{address} can't be reached. Ask your friend whether the box is on: {why:message}")
     )

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from garage_lite.core.errors import InvalidArgument, QuotaExceeded
 from garage_lite.core.limits import MIB
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.services.backup.repository.backend import KEY_FILE
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import (
@@ -62,7 +62,7 @@ def _root_in(folder: Path) -> bytes:
             if sealed is not None and sealed.wrapped is not None:
                 return content
     raise InvalidArgument(
-        coded("friend.no_folder", "{folder} holds no encrypted backup.", folder=str(folder))
+        coded("friend.no_folder", t"{str(folder)} holds no encrypted backup.", names="folder")
     )
 
 
@@ -76,9 +76,9 @@ def _unreadable(folder: object, error: OSError) -> InvalidArgument:
     return InvalidArgument(
         coded(
             "friend.folder_unreadable",
-            "The node can't read {folder}: {why}",
-            folder=str(error.filename or folder),
-            why=error.strerror or str(error),
+            t"The node can't read {str(error.filename or folder)}:"
+            t" {error.strerror or str(error):message}",
+            names="folder why",
         )
     )
 

@@ -21,7 +21,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.ports import OpenMode
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.services.backup.repository.backend import KEY_FILE, ROOT, ROOT_COPY
 from garage_lite.services.backup.repository.pack import INDEXES, PACKS, name_in
 from garage_lite.services.backup.repository.root import ROOT_BYTES_MAX
@@ -69,9 +69,8 @@ def _unwritable(folder: object, error: OSError) -> InvalidArgument:
     return InvalidArgument(
         coded(
             "friend.folder_unwritable",
-            "The node can't write to {folder}: {why}",
-            folder=str(folder),
-            why=error.strerror or str(error),
+            t"The node can't write to {str(folder)}: {error.strerror or str(error):message}",
+            names="folder why",
         )
     )
 
@@ -80,8 +79,8 @@ def _occupied(folder: Path) -> InvalidArgument:
     return InvalidArgument(
         coded(
             "friend.folder_occupied",
-            "{folder} holds other files. Choose a new or empty folder.",
-            folder=str(folder),
+            t"{str(folder)} holds other files. Choose a new or empty folder.",
+            names="folder",
         )
     )
 

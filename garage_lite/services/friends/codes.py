@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import pack_payload, unpack_payload

@@ -14,7 +14,7 @@ from typing import Any, Final, Literal
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ports import Clock
 from garage_lite.core.records import stored
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner

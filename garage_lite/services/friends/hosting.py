@@ -42,7 +42,7 @@ from garage_lite.core.store.objects.sse_s3 import DOCUMENT as ENCRYPTION
 from garage_lite.core.store.objects.sse_s3 import encrypts_by_default
 from garage_lite.core.store.versions.emptying import STEP_VERSIONS
 from garage_lite.core.store.versions.scan import START, page_after
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import BUSY, WINDOW_BYTES, PeerFailed
 from garage_lite.core.workers.block.resync import LISTED_MAX
@@ -85,8 +85,9 @@ def find_bucket(node: Node, name: str) -> Bucket | None:
         raise InvalidArgument(
             coded(
                 "friend.bucket_exists",
-                "The bucket {bucket} already exists. Choose another name for the friend.",
-                bucket=BUCKET_PREFIX + name,
+                t"The bucket {BUCKET_PREFIX + name} already exists. Choose another name for the"
+                t" friend.",
+                names="bucket",
             )
         )
     return bucket

@@ -29,6 +29,7 @@ from garage_lite.core.net.rpc.transport import (
 )
 from garage_lite.core.ports import Entropy
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.address import Address, Peer
 from garage_lite.core.wire.mux import BUSY, WINDOW_BYTES, PeerFailed, ReceiveBudget
 from garage_lite.services.friends.codes import network_key
@@ -158,7 +159,7 @@ async def dial(
             return await connect(Peer(friend, place), key, network_key(secret), entropy, session)
         except HandshakeRefused as error:
             refusals.append(place)
-            raise Unreachable(f"{place} answers, but does not accept this box") from error
+            raise Unreachable(said(t"{place} answers, but does not accept this box")) from error
 
     async def at_name(address: Address) -> Link:
         return (await dial_first(await resolve_address(address), at_ip))[1]

@@ -9,7 +9,7 @@ from typing import Final, Literal
 
 from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import NodeError
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.backup.api.operations import WithBackups

@@ -13,7 +13,7 @@ from garage_lite.core.errors import InvalidArgument, StorageFailed
 from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.net.rpc.identity import NodeKey, key_from_seed
 from garage_lite.core.records import pack, unpack
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.normalize import plain, unquote
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
@@ -77,8 +77,8 @@ def normal_name(text: str) -> str:
         raise InvalidArgument(
             coded(
                 "friend.name",
-                "A friend's name needs 1 to {most} Latin letters, digits or dashes.",
-                most=_NAME_CHARS_MAX,
+                t"A friend's name needs 1 to {_NAME_CHARS_MAX} Latin letters, digits or dashes.",
+                names="most",
             )
         )
     return name

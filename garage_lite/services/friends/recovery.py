@@ -20,7 +20,7 @@ from garage_lite.core.net.rpc.session import Session
 from garage_lite.core.net.rpc.transport import Link, Unreachable
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.services.backup.repository.backend import KEY_FILE, Backend, BackupFailed
 from garage_lite.services.backup.repository.keys import Keys, WrappedKey
@@ -360,9 +360,9 @@ async def recover(
         raise BackupFailed(
             coded(
                 "friend.too_early",
-                "Your friend's box has no state of the backup from before that time. It keeps each"
-                " one for {days} days after it was replaced.",
-                days=VAULT_DAYS,
+                t"Your friend's box has no state of the backup from before that time. It keeps"
+                t" each one for {VAULT_DAYS} days after it was replaced.",
+                names="days",
             )
         )
 

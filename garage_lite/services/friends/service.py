@@ -19,7 +19,7 @@ from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.net.rpc.session import Session
 from garage_lite.core.net.rpc.transport import Link, Unreachable
 from garage_lite.core.tasks import TaskSet
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.reachability import are_local
@@ -162,7 +162,7 @@ class Friends:
         """Raises InvalidArgument."""
         if (found := self.by_name.get(record.simplified(text))) is None:
             name = printable(text[:60])
-            raise InvalidArgument(coded("friend.unknown", "There is no friend {name}.", name=name))
+            raise InvalidArgument(coded("friend.unknown", t"There is no friend {name}."))
         return found
 
     # --- links
@@ -227,7 +227,7 @@ class Friends:
         if name != friendship.friend.name:  # A schedule knows each destination by one spelling.
             raise BackupFailed(
                 coded(
-                    "friend.spelling", "Write it as {address}.", address=friendship.backend.address
+                    "friend.spelling", t"Write it as {friendship.backend.address}.", names="address"
                 )
             )
         if friendship.friend.key is None:
@@ -239,15 +239,13 @@ class Friends:
     def _check_new(self, name: str, space: int) -> None:
         if name in self._records:
             raise InvalidArgument(
-                coded(
-                    "friend.exists",
-                    "There already is a friend {name}. Choose another name.",
-                    name=name,
-                )
+                coded("friend.exists", t"There already is a friend {name}. Choose another name.")
             )
         if len(self._records) >= FRIENDS_MAX:
             raise InvalidArgument(
-                coded("friend.too_many", "A box can have at most {n} friends.", n=FRIENDS_MAX)
+                coded(
+                    "friend.too_many", t"A box can have at most {FRIENDS_MAX} friends.", names="n"
+                )
             )
         self._check_space(name, space)
 
@@ -324,8 +322,8 @@ class Friends:
                 raise InvalidArgument(
                     coded(
                         "friend.added",
-                        "This code was already used here, for the friend {name}.",
-                        name=each.friend.name,
+                        t"This code was already used here, for the friend {each.friend.name}.",
+                        names="name",
                     )
                 )
 
@@ -443,20 +441,17 @@ def _refusal(error: NodeError, code: Invitation | RecoveryCode) -> str:
     if isinstance(error, NotKnown):
         return coded(
             "friend.withdrawn",
-            "The box at that address does not know this code. It was withdrawn or replaced, or"
-            " another device has the address: {why}",
-            why=why,
+            t"The box at that address does not know this code. It was withdrawn or replaced, or"
+            t" another device has the address: {why:message}",
         )
     if are_local(code.addresses):
         return coded(
             "friend.local_only",
-            "The code holds only local addresses, so it works only in your friend's own network."
-            " Send your friend a code from this box instead, or see the manual: {why}",
-            why=why,
+            t"The code holds only local addresses, so it works only in your friend's own network."
+            t" Send your friend a code from this box instead, or see the manual: {why:message}",
         )
     return coded(
         "friend.no_answer",
-        "Your friend's box can't be reached. If it is on, send your friend a code from this box"
-        " instead: {why}",
-        why=why,
+        t"Your friend's box can't be reached. If it is on, send your friend a code from this box"
+        t" instead: {why:message}",
     )

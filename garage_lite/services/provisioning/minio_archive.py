@@ -19,7 +19,7 @@ from garage_lite.core.errors import CallerError, InvalidArgument, MalformedPolic
 from garage_lite.core.limits import MIB
 from garage_lite.core.model.accounts import NODE_ADMIN, folded
 from garage_lite.core.store.catalog.names import check_access_key
-from garage_lite.core.text.coded import value_of
+from garage_lite.core.text.message import value_of
 from garage_lite.core.text.normalize import decode_text
 from garage_lite.services.provisioning.declaration import (
     Declaration,

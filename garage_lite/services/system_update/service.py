@@ -17,6 +17,7 @@ from garage_lite.core.disk.fs.atomic import write_and_rename
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.health.kinds import ConditionKind, Detail
 from garage_lite.core.ports import Clock, Entropy
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.job import Job
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
@@ -250,6 +251,6 @@ class SystemUpdates:
             reason = "it did not shut down"
         except Refused as refused:
             reason = refused.message
-        self._error = f"The box could not be restarted: {reason}"
+        self._error = said(t"The box could not be restarted: {reason}")
         self._retry_at_s = self._uptime_s() + RETRY_SECONDS
         log.error("%s", self._error)

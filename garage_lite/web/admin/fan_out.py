@@ -17,7 +17,7 @@ from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.session import JSON_API
-from garage_lite.core.text.coded import shortened, with_codes
+from garage_lite.core.text.message import said, shortened, with_templates
 from garage_lite.web.admin.api import Signature
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, as_admin_error, bad_request
 lazy from garage_lite.web.admin.api.common import MultiResponse
@@ -42,7 +42,7 @@ def matching_nodes(context: NodeContext, text: str) -> list[NodeId]:
         return known
     found = [target for target in known if text and target.hex().startswith(text)]
     if not found:
-        raise bad_request(f"No nodes matching {text[:100]}")
+        raise bad_request(said(t"No nodes matching {text[:100]}"))
     if len(found) > 1:
         raise bad_request(f"Multiple nodes matching {text[:100]}")
     return found
@@ -97,7 +97,7 @@ async def _call_remote[Request, Response](
     reply = await context.cluster.call(target, JSON_API, payload, timeout=seconds)
     match reply.payload:
         case {"result": plain, "codes": codes}:
-            result = with_codes(plain, codes)
+            result = with_templates(plain, codes)
         case _:
             result = None
     match result:

@@ -76,8 +76,6 @@ _CONFIRM_HEADER: Final = "X-Garage-Lite-Confirm"
 harmless, such as UpdateBucket, would delete something."""
 _LANGUAGE_HEADER: Final = "X-Garage-Lite-Language"
 """The language of the page that asks. Without it, no response has translations."""
-_TRANSLATION_US: Final = 2_000_000
-"""Time for the messages of one response. The rest stay English until it is requested again."""
 _OFFLINE_HEADER: Final = "X-Garage-Lite-Offline"
 """Tells the pages `RequestContext.offline`, so that the banner comes with the first old data."""
 
@@ -291,9 +289,7 @@ async def _add_translations(response: web.StreamResponse, ctx: RequestContext) -
     if language not in LANGUAGES or not isinstance(response, web.Response):
         return
     if messages := list(messages_in(document := response.get(DOCUMENT))):
-        now_us = ctx.console.clock.monotonic_us
-        end_us = now_us() + _TRANSLATION_US
-        found = await asyncio.to_thread(translations, language, messages, lambda: now_us() > end_us)
+        found = await asyncio.to_thread(translations, language, messages)  # It may read a catalog.
         if found:
             wrapped = {"serverTranslations": found, "value": document}
             response.body = json.dumps(wrapped, ensure_ascii=False).encode()

@@ -16,6 +16,7 @@ from typing import Final
 from garage_lite.core.disk.fs.causes import why_unreadable
 from garage_lite.core.errors import ConfigError
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.message import said
 
 log: Final = logging.getLogger(__name__)
 
@@ -105,7 +106,7 @@ class Certificate:
         except OSError as error:
             raise self._unreadable(error) from error
         except ValueError as error:
-            raise ConfigError(f"{key} can't be read: {error}") from error
+            raise ConfigError(said(t"{key} can't be read: {error:message}")) from error
         return context
 
     def _unreadable(self, error: OSError) -> ConfigError:

@@ -14,6 +14,7 @@ from urllib.parse import quote_from_bytes, unquote_to_bytes
 from garage_lite.core.errors import BadRequest
 from garage_lite.core.model.host_names import normal_host, port_aliases, without_root
 from garage_lite.core.model.website import WebsiteRequest
+from garage_lite.core.text.message import said
 
 DOMAIN_CHARACTERS_MAX: Final = 253
 
@@ -46,7 +47,7 @@ def ascii_name(name: str) -> str:
             return encoded.decode()
     except UnicodeError:
         pass
-    raise BadRequest(f"Enter {name[:100]!r} in its ASCII form, which contains `xn--`.")
+    raise BadRequest(said(t"Enter {name[:100]!r} in its ASCII form, which contains `xn--`."))
 
 
 def bucket_name(domain: str, root_domain: str | None) -> str:

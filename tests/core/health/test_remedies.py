@@ -26,7 +26,7 @@ from garage_lite.core.health.remedies import (
     UnavailableReason,
 )
 from garage_lite.core.migrations.messages import with_sentence_code
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from garage_lite.services.backup.service import BackupObservation
 from tests.core.health.services import observing, returning
 

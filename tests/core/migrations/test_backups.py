@@ -14,7 +14,7 @@ from garage_lite.core.health.backups import (
     Verification,
 )
 from garage_lite.core.migrations.backups import backup_secrets
-from garage_lite.core.text.coded import code_of, value_of, with_code
+from garage_lite.core.text.message import code_of, value_of, with_code
 from garage_lite.services.backup.secret_file import SecretFile, Secrets
 from tests.services.backup.world import SimHost
 

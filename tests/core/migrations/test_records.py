@@ -12,7 +12,7 @@ from garage_lite.core.migrations.jobs import bucket_job, import_record
 from garage_lite.core.migrations.losses import losses_state
 from garage_lite.core.migrations.messages import with_sentence_code
 from garage_lite.core.sync.recovery import RecoveryProgress
-from garage_lite.core.text.coded import code_of, value_of, with_code
+from garage_lite.core.text.message import code_of, value_of, with_code
 
 SAME_CONTENT = "The same content was already here, and keeps its own time and metadata."
 AT_THE_START = {"created_ms": 5000, "created_clock": 5_000_000}

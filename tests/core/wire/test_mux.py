@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from garage_lite.core.errors import STORAGE_LIMIT_REACHED
-from garage_lite.core.text.coded import code_json, coded, with_code
+from garage_lite.core.text.message import coded, template_json, with_code
 from garage_lite.core.wire.frames import BODY_BYTES_MAX, WIDE_BODY_BYTES_MAX, WireDamaged
 from garage_lite.core.wire.mux import (
     CALLS_MAX,
@@ -390,8 +390,8 @@ def test_deep_nesting_is_refused() -> None:
 
 
 def test_a_reworded_error_keeps_its_code_between_nodes() -> None:
-    sent = coded("job.failed", "Any words: {why}", why=with_code("More", STORAGE_LIMIT_REACHED))
-    assert code_json(unpack_error(pack_error("DiskFull", sent)).message) == code_json(sent)
+    sent = coded("job.failed", t"Any words: {with_code('More', STORAGE_LIMIT_REACHED)}", "why")
+    assert template_json(unpack_error(pack_error("DiskFull", sent)).message) == template_json(sent)
 
 
 def test_a_code_that_does_not_fit_is_left_out() -> None:

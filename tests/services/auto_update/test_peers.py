@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite import __version__
 from garage_lite.core.errors import UpdateRefused
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.updates import package
 from garage_lite.updates.manifest import MANIFEST_NAME
 from garage_lite.updates.peers import PeerVersion, peer_problem, readable_version

@@ -26,7 +26,7 @@ from garage_lite.core.health.events import (
 from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.migrations.messages import with_sentence_code
 from garage_lite.core.records import unpack
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from garage_lite.services.backup.api.conditions import BACKUP_FAILED
 from garage_lite.services.backup.due import (
     check_share,

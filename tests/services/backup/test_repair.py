@@ -12,7 +12,7 @@ from garage_lite.core.health.backups import ScheduleOptions
 from garage_lite.core.health.conditions import BLOCKS_MISSING, Observations, conditions
 from garage_lite.core.health.losses import Loss, LossKind, RepairStatus
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.text.coded import code_of, value_of, with_code
+from garage_lite.core.text.message import code_of, value_of, with_code
 from garage_lite.core.workers.block import lost_blocks, presence, resync
 from garage_lite.core.workers.block.presence import is_needed
 from garage_lite.core.workers.runtime.job import JobState

@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite.core.cluster.block import backups
 from garage_lite.core.health.losses import LossKind
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.backup.files.job import NodeFileRestore
 from garage_lite.services.backup.files.request import FileRequest

@@ -8,7 +8,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.backups import PassphraseRequired, ScheduleOptions
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.services.backup import due
 from garage_lite.services.backup.location import Location
 from garage_lite.services.backup.repository.retention import Retention

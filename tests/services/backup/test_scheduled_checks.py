@@ -9,7 +9,7 @@ import pytest
 from garage_lite.core.health.backups import INCOMPLETE, FailedRun, ScheduleOptions
 from garage_lite.core.health.disks import DiskEvent, DiskState
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from garage_lite.services.backup import due
 from garage_lite.services.backup.api.remote import SourceServer
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND

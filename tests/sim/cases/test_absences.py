@@ -11,7 +11,7 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.store.k2v.ranges import K2vRange
 from garage_lite.core.store.k2v.service import Insert
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from tests.sim.cases.limited_space import give_room, take_room
 from tests.sim.harness.blocks import stored_blocks
 from tests.sim.harness.convergence import alike, raw_rows, without_blocks

@@ -8,7 +8,7 @@ import pytest
 from garage_lite.core.cluster.sync.incarnations import PeerIncarnations
 from garage_lite.core.cluster.sync.recovery import MISSED_COLLECTION
 from garage_lite.core.sync.recovery import RecoveryProgress
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from tests.sim.harness.convergence import alike, raw_rows
 from tests.sim.workloads.absences import Household, pass_days, play, tombstones
 from tests.sim.workloads.directed import holding

@@ -12,7 +12,7 @@ from garage_lite.cli.shell import context as cli_context
 from garage_lite.core.errors import AccessDenied
 from garage_lite.core.net.rpc.peers import Endpoints
 from garage_lite.core.net.rpc.session import JSON_API, Handler, RpcRequest, operations_handler
-from garage_lite.core.text.coded import coded, codes_in
+from garage_lite.core.text.message import said, templates_in
 from garage_lite.core.wire.mux import PeerFailed, pack_payload, unpack_payload
 from garage_lite.web.admin.handlers.node import SNAPSHOT_SECONDS
 from garage_lite.web.admin.operations import bound_operations, call
@@ -47,7 +47,7 @@ class ThreeNodes:
         self.asked.append(request.payload)
         if isinstance(self.answer, Exception):
             raise self.answer
-        return {"result": self.answer, "codes": codes_in(self.answer)}
+        return {"result": self.answer, "codes": templates_in(self.answer)}
 
     async def do(self, name: str, node: str, body: Any = None) -> Any:
         return await call(self.context, name, {"node": node, "body": body})
@@ -93,8 +93,8 @@ def _over_the_wire(handler: Handler) -> Handler:
     return handle
 
 
-async def test_the_messages_of_another_node_keep_their_codes(lone: Lone) -> None:
-    message = coded("request.too_long", "Any wording", bytes=70_000)
+async def test_the_messages_of_another_node_keep_their_templates(lone: Lone) -> None:
+    message = said(t"the body is longer than {70_000} bytes")
 
     async def list_workers(parameters: Any) -> Any:
         return {"success": {PEER.hex(): [{"undone": message}]}, "error": {}}

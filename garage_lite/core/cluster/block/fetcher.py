@@ -46,6 +46,7 @@ from garage_lite.core.net.rpc.peers import Cluster, NotConnected
 from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import TaskSet, gather_or_cancel, wait_for_event
+from garage_lite.core.text.message import joined, said, with_cause
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.wire.send_queue import BACKGROUND, BULK
 
@@ -219,7 +220,7 @@ class BlockFetcher:
         """Return an error for each disconnected node that may have the block, since its response is
         unknown."""
         return [
-            NotConnected(f"node {node.hex()[:16]} is not connected")
+            NotConnected(said(t"node {node.hex()[:16]} is not connected"))
             for node in self.others(block)
             if not self._cluster.is_up(node)
         ]
@@ -406,9 +407,9 @@ def _fetch_error(block: BlockHash, failures: Iterable[Exception]) -> NodeError:
     otherwise."""
     errors = list(failures)
     if errors and all(_has_code(error, BlockMissing.code) for error in errors):
-        return BlockMissing(f"no node has block {block.hex()}")
-    why = "; ".join(sorted({str(error) for error in errors}))
-    return Unavailable(f"block {block.hex()} can't be read now{f' ({why})' if why else ''}")
+        return BlockMissing(said(t"no node has block {block.hex()}"))
+    why = joined(sorted({str(error) for error in errors}), "; ")
+    return Unavailable(with_cause(said(t"block {block.hex()} can't be read now"), why))
 
 
 SIZES_SECONDS: Final = 10.0

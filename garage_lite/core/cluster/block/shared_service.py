@@ -53,7 +53,7 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Buffer
 from garage_lite.core.table.schema import Update
 from garage_lite.core.table.version_history import newest_row
-from garage_lite.core.text.coded import code_json, code_of, restored, with_code
+from garage_lite.core.text.message import code_of, restored, template_json, with_code
 
 _MALFORMED: Final = "a peer sent a malformed block message"
 _OF_ONE_ITEM: Final = (BlockCorrupt, DamagedRow, DiskFull)
@@ -88,7 +88,7 @@ class Answer(NamedTuple):
         code, message = self.error
         lacks_words = code_of(message) == STORAGE_LIMIT_REACHED and _LIMIT_WORDS not in message
         text = f"{_LIMIT_WORDS} ({message})" if lacks_words else message
-        return [[code, text, code_json(message)], self.newest_clock]
+        return [[code, text, template_json(message)], self.newest_clock]
 
     @classmethod
     def unpack(cls, sent: Any) -> Answer:

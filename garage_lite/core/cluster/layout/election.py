@@ -27,6 +27,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.send_queue import URGENT
 
 PROMISE: Final = "layout/promise"
@@ -86,7 +87,7 @@ class LayoutElection:
             if all(is_majority(each, accepted) for each in deciding):
                 return choice
         raise Unavailable(
-            f"layout version {planned.number} is being decided by another node: try again"
+            said(t"layout version {planned.number} is being decided by another node: try again")
         )
 
     async def _call_all(
@@ -103,9 +104,11 @@ class LayoutElection:
         if not is_majority(voters, responses):
             reached = len(responses.keys() & voters)
             raise Unavailable(
-                f"a new layout needs the agreement of {majority(voters)} of the"
-                f" {len(voters)} nodes that stay in it, and only {reached} can be reached."
-                " Switch the others on again. Remove only nodes that are gone for good."
+                said(
+                    t"a new layout needs the agreement of {majority(voters)} of the {len(voters)}"
+                    t" nodes that stay in it, and only {reached} can be reached. Switch the others"
+                    t" on again. Remove only nodes that are gone for good."
+                )
             )
         return responses
 
@@ -148,7 +151,7 @@ class LayoutElection:
         stored = self._replica.durable.get(VOTE_ROW)
         vote = Vote.decode(stored).for_version(number) if stored is not None else Vote(number)
         if vote.number != number:
-            raise InvalidArgument(f"layout version {number} was decided before")
+            raise InvalidArgument(said(t"layout version {number} was decided before"))
         return vote
 
     async def _persist(self, vote: Vote) -> None:

@@ -33,7 +33,7 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.sync.missed_collections import LATER_MS_MIN
 from garage_lite.core.sync.recovery import Incarnation
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.core.wire.send_queue import URGENT
 
 log = logging.getLogger(__name__)
@@ -305,4 +305,4 @@ def _row(node: NodeId) -> str:
 
 
 def _reported(why: str, code: str, node: str) -> str:
-    return with_code(f"{why}, according to node {node}", code)
+    return with_code(said(t"{why:message}, according to node {node}"), code)

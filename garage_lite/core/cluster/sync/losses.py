@@ -43,7 +43,7 @@ from garage_lite.core.migrations.losses import losses_state
 from garage_lite.core.model.rowkeys import EVENT_LOGS, Table
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.specs import TABLE_NAMES
-from garage_lite.core.text.coded import code_json, code_of, restored
+from garage_lite.core.text.message import code_of, restored, template_json
 
 log = logging.getLogger(__name__)
 
@@ -367,7 +367,10 @@ class LossTracker:
         due = sorted(each.value for each in self.due)
         kinds = [loss.kind.value for loss in self._final()]
         damaged = [*map(_file_of, self._store.sstable_damage)] if self.has_lost_rows else []
-        recovery = self.last_recovery and [*self.last_recovery, code_json(self.last_recovery[1])]
+        recovery = self.last_recovery and [
+            *self.last_recovery,
+            template_json(self.last_recovery[1]),
+        ]
         fields = [due, self._settled, recovery, kinds, damaged, self.unreadable, self._checked]
         row = encode(_TAG, fields)
         if row != self._saved:

@@ -20,7 +20,7 @@ from garage_lite.core.disk.block.directories import BlockDirectory
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.errors import NodeError
 from garage_lite.core.lsm.manifest import FORMAT
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 log = logging.getLogger(__name__)
 

@@ -66,7 +66,7 @@ from garage_lite.core.errors import DataDirError, DiskFull, DiskUnavailable, Nod
 from garage_lite.core.health.disks import MAY_TAKE_WRITES, Cause, DiskEvent, DiskRole, DiskState
 from garage_lite.core.limits import GIB
 from garage_lite.core.ports import Entropy, Files, OpenMode, VolumeState
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 log = logging.getLogger(__name__)
 
@@ -143,7 +143,7 @@ class BlockDirectory:
 
     def check_writable(self) -> None:
         if not self.writable:
-            raise DiskUnavailable(f"no data can be written to {self.path} now")
+            raise DiskUnavailable(said(t"no data can be written to {self.path} now"))
 
     def note_failed_write(self, error: OSError, folder: str) -> None:
         """Record a failed write. The disk's test writes then go to its folder, because the others
@@ -186,22 +186,31 @@ class BlockDirectory:
     def missing_error(self) -> NodeError:
         if self.disk.state is DiskState.NOT_RESPONDING:
             return self.disk.not_responding()
-        return DiskUnavailable(f"the data of {self.path} is missing; is its disk mounted?")
+        return DiskUnavailable(said(t"the data of {self.path} is missing; is its disk mounted?"))
 
     def full_error(self) -> DiskFull:
-        return DiskFull(f"disk full: {self.path} has only its reserved space left")
+        return DiskFull(said(t"disk full: {self.path} has only its reserved space left"))
 
     def not_read_back(self, *, has_old_copy: bool = True) -> NotReadBack:
         """Mark the disk as failing, and return the error for a copy that it has not kept."""
         self.disk.note(DiskEvent.READ_FAILED, coded("disk.lost_copy", "a copy can't be read back"))
         if not has_old_copy:
-            text = "The disk of {path} is faulty: what was written to it can't be read back."
-            return NotReadBack(coded("repair.not_read_back", text, path=self.path))
-        text = (
-            "The new disk, {path}, is faulty: what was copied to it can't be read back. The old"
-            " disk still has that data. Check the new disk's cable, or replace it."
+            return NotReadBack(
+                coded(
+                    "repair.not_read_back",
+                    t"The disk of {self.path} is faulty: what was written to it can't be read"
+                    t" back.",
+                    names="path",
+                )
+            )
+        return NotReadBack(
+            coded(
+                "disk.job.not_read_back",
+                t"The new disk, {self.path}, is faulty: what was copied to it can't be read back."
+                t" The old disk still has that data. Check the new disk's cable, or replace it.",
+                names="path",
+            )
         )
-        return NotReadBack(coded("disk.job.not_read_back", text, path=self.path))
 
     @property
     def has_current_format(self) -> bool:
@@ -210,10 +219,18 @@ class BlockDirectory:
     def format_error(self) -> DiskUnavailable:
         path, why = self.path, self.format_obstacle
         if why is None:  # Its disk has returned since the last attempt.
-            text = "{path} takes no data until the data format has been raised"
-            return DiskUnavailable(coded("disk.format_not_raised", text, path=path))
-        text = "{path} takes no data until the data format has been raised: {why}"
-        return DiskUnavailable(coded("disk.format_obstacle", text, path=path, why=why))
+            return DiskUnavailable(
+                coded(
+                    "disk.format_not_raised",
+                    t"{path} takes no data until the data format has been raised",
+                )
+            )
+        return DiskUnavailable(
+            coded(
+                "disk.format_obstacle",
+                t"{path} takes no data until the data format has been raised: {why:message}",
+            )
+        )
 
     def check_format(self) -> None:
         """Raise DiskUnavailable unless the formats allow pack files here."""
@@ -424,7 +441,7 @@ async def _find(
     paths = [each.path for each in wanted]
     found = await survey.run(paths, look)
     return [
-        found.get(path) or PathState(False, None, f"the disk of {path} does not respond")
+        found.get(path) or PathState(False, None, said(t"the disk of {path} does not respond"))
         for path in paths
     ]
 

@@ -27,6 +27,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.health.disks import TAKES_WRITES, UNAVAILABLE, DiskState
 from garage_lite.core.limits import BLOCK_BYTES
+from garage_lite.core.text.message import joined, said
 
 log = logging.getLogger(__name__)
 
@@ -157,13 +158,13 @@ class DiskChoice:
         errors = {each: failures.get(each) or _error_of_state(each) for each in used}
         # A full disk comes first, because the client can do something about it.
         used.sort(key=lambda each: not isinstance(errors[each], DiskFull))
-        reasons = [
-            errors[each].message
-            + f" (in {each.path})" * (self.has_choice and each.path not in errors[each].message)
-            for each in used
-        ]
+        reasons = []
+        for each in used:
+            why = errors[each].message
+            needs_path = self.has_choice and each.path not in why
+            reasons.append(said(t"{why:message} (in {each.path})") if needs_path else why)
         kind = DiskFull if isinstance(errors[used[0]], DiskFull) else DiskUnavailable
-        return kind("; ".join(reasons))
+        return kind(joined(reasons, "; "))
 
 
 def _without_frames(error: NodeError) -> NodeError:
@@ -174,8 +175,10 @@ def _without_frames(error: NodeError) -> NodeError:
 def _error_of_state(directory: BlockDirectory) -> NodeError:
     health = directory.disk.health
     if health.state is DiskState.FULL:
-        return DiskFull(f"disk full: {directory.path} has no room for more blocks")
+        return DiskFull(said(t"disk full: {directory.path} has no room for more blocks"))
     if health.state in UNAVAILABLE:
         return directory.missing_error()
     state = health.state.value.replace("_", " ")
-    return DiskUnavailable(f"no data can be written to {directory.path} now (its state: {state})")
+    return DiskUnavailable(
+        said(t"no data can be written to {directory.path} now (its state: {state})")
+    )

@@ -18,6 +18,7 @@ from garage_lite.core.disk.waiting import JobWatch
 from garage_lite.core.errors import DiskFull, DiskIoFailed, DiskSlow, DiskUnavailable, NodeError
 from garage_lite.core.health.disks import Cause
 from garage_lite.core.metrics import Histogram
+from garage_lite.core.text.message import said
 from garage_lite.core.tracing import current, step
 
 STOP_SECONDS: Final = 2.0
@@ -41,10 +42,10 @@ def timed(times: Histogram, name: str, blocks: int = 1) -> Iterator[None]:
 
 def storage_error(error: OSError, what: str) -> NodeError:
     if error.errno in NO_SPACE_ERRNOS:
-        return DiskFull(f"disk full: {what}")
+        return DiskFull(said(t"disk full: {what:message}"))
     if isinstance(error, PermissionError) and error.filename:
-        what = f"{what}: {error.filename}"
-    return DiskIoFailed(f"{what}: {error.strerror or error}")
+        what = said(t"{what:message}: {error.filename}")
+    return DiskIoFailed(said(t"{what:message}: {error.strerror or error:message}"))
 
 
 def not_responding(disk: Disk) -> DiskUnavailable:

@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from garage_lite.core.errors import ConfigError, DataDirError, DiskFull, GarageLiteError
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 _NO_SPACE: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 _NOT_ON_WINDOWS: Final = re.compile(r'[:*?"<>|\\]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)', re.I)
@@ -58,7 +58,7 @@ def describe(error: OSError, path: str) -> str:
 
 def _unusable(path: str, error: OSError) -> str:
     why = error.strerror or str(error)
-    return coded("path.unusable", "{path} can't be used: {why}", path=path, why=why)
+    return coded("path.unusable", t"{path} can't be used: {why:message}")
 
 
 def why_unreadable(*paths: str | None) -> str | None:
@@ -90,21 +90,19 @@ def describe_denied(path: str, count: int, directories: Iterable[str]) -> str:
     """Describe `count` files of the node that this user may not open, of which `path` is one."""
     status = os.stat(path if os.path.exists(path) else _last_existing(os.path.dirname(path)))
     user = f"{os.geteuid()}:{os.getegid()}"
-    is_own = status.st_uid == os.geteuid()
+    owner, mode = _owner_and_mode(status)
+    remedy = ("chmod", "-R", "u+rwX") if status.st_uid == os.geteuid() else ("chown", "-RH", user)
+    command = shlex.join([*remedy, *directories])
     return coded(
         "path.denied_files",
-        "the node runs as user {user} and lacks permission for {count} of its files. For"
-        " example, {path} has owner {owner} and mode {mode}. This is no sign of damage. To"
-        " correct it, run `{command}` as root",
-        user=user,
-        count=count,
-        path=path,
-        owner=f"{status.st_uid}:{status.st_gid}",
-        mode=f"{status.st_mode & 0o777:o}",
-        command=shlex.join(
-            [*(("chmod", "-R", "u+rwX") if is_own else ("chown", "-RH", user)), *directories]
-        ),
+        t"the node runs as user {user} and lacks permission for {count} of its files. For example,"
+        t" {path} has owner {owner} and mode {mode}. This is no sign of damage. To correct it, run"
+        t" `{command}` as root",
     )
+
+
+def _owner_and_mode(status: os.stat_result) -> tuple[str, str]:
+    return f"{status.st_uid}:{status.st_gid}", f"{status.st_mode & 0o777:o}"
 
 
 def check_directory(path: str) -> None:
@@ -136,59 +134,48 @@ def _cause(number: int | None, path: str) -> str | None:
     if number == errno.ENOSPC and _lacks_inodes(found):
         return coded(
             "path.no_inodes",
-            "{path} can't be written: its file system has no free inodes. Delete some files there,"
-            " or use another disk",
-            path=path,
+            t"{path} can't be written: its file system has no free inodes. Delete some files"
+            t" there, or use another disk",
         )
     if number in _NO_SPACE:
         return coded(
             "path.full",
-            "{path} can't be written: its disk is full, or a quota is used up. Free some space",
-            path=path,
+            t"{path} can't be written: its disk is full, or a quota is used up. Free some space",
         )
     if number == errno.EROFS:
         return coded(
             "path.read_only",
-            "{path} can't be written: {found} is on a read-only file system. Mount it writable",
-            path=path,
-            found=found,
+            t"{path} can't be written: {found} is on a read-only file system. Mount it writable",
         )
     if number == errno.EPERM and found != path and _is_empty(found):  # as after `chattr +i`
         return coded(
             "path.protected",
-            "{path} can't be created: {found} is empty and write-protected. Is its disk mounted?",
-            path=path,
-            found=found,
+            t"{path} can't be created: {found} is empty and write-protected. Is its disk mounted?",
         )
     if number in (errno.EACCES, errno.EPERM):
         return _no_permission(path, found)
     if number in (errno.ENOENT, errno.EEXIST, errno.ELOOP) and _deepest_unresolved(path):
         return coded(
             "path.dangling",
-            "{path} is a symbolic link to {target}, which leads nowhere. Mount its disk, or correct"
-            " the link",
-            path=found,
-            target=os.readlink(found),
+            t"{found} is a symbolic link to {os.readlink(found)}, which leads nowhere. Mount its"
+            t" disk, or correct the link",
+            names="path target",
         )
     if number in (errno.ENOTDIR, errno.EEXIST) and (file := _file_in_the_way(number, path, found)):
         return coded(
             "path.not_directory",
-            "{path} is a file, but the node needs a directory there. Move it away",
-            path=file,
+            t"{file} is a file, but the node needs a directory there. Move it away",
+            names="path",
         )
     if number == errno.EISDIR:
         return coded(
-            "path.not_file",
-            "{path} is a directory, but the node needs a file there. Move it away",
-            path=path,
+            "path.not_file", t"{path} is a directory, but the node needs a file there. Move it away"
         )
     name = os.path.relpath(path, found).partition("/")[0]
     if number == errno.EINVAL and found != path and _NOT_ON_WINDOWS.search(name):
         return coded(
             "path.bad_name",
-            "{path} can't be created: its file system does not accept the name {name}",
-            path=path,
-            name=name,
+            t"{path} can't be created: its file system does not accept the name {name}",
         )
     return None
 
@@ -222,15 +209,13 @@ def _no_permission(path: str, found: str) -> str | None:
         with suppress(OSError):
             status = os.stat(each)
             if not os.access(each, needed, effective_ids=True):
+                user = f"{os.geteuid()}:{os.getegid()}"
+                owner, mode = _owner_and_mode(status)
                 return coded(
                     "path.permission",
-                    "the node runs as user {user} and lacks permission for {path}: {found} has"
-                    " owner {owner} and mode {mode}. Give that user access to it, or run the node"
-                    " as its owner",
-                    user=f"{os.geteuid()}:{os.getegid()}",
-                    path=path,
-                    found=each,
-                    owner=f"{status.st_uid}:{status.st_gid}",
-                    mode=f"{status.st_mode & 0o777:o}",
+                    t"the node runs as user {user} and lacks permission for {path}: {each} has"
+                    t" owner {owner} and mode {mode}. Give that user access to it, or run the node"
+                    t" as its owner",
+                    names="user path found owner mode",
                 )
     return None

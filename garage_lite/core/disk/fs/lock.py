@@ -12,7 +12,7 @@ from typing import Final
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.disk.fs.mount_points import require_mounted
 from garage_lite.core.errors import DataDirError
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 _NO_LOCKS: Final = frozenset({errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOSYS, errno.EBADF})
 """NFS answers EBADF for an exclusive lock on a directory."""
@@ -42,24 +42,28 @@ def locked(directory: str, *, to_write: bool = True, to_serve: bool = False) -> 
             return
         if not (error.errno == errno.EROFS and to_serve and path.exists()):
             why = error.strerror
-            raise DataDirError(f"can't write to metadata_dir {directory}: {why}") from error
+            raise DataDirError(
+                said(t"can't write to metadata_dir {directory}: {why:message}")
+            ) from error
         file = path.open()
     with file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise DataDirError(
-                f"another node is running on {directory}: stop it first, or give this one its own "
-                "metadata_dir"
+                said(
+                    t"another node is running on {directory}: stop it first, or give this one its"
+                    t" own metadata_dir"
+                )
             ) from None
         except OSError as error:
             raise DataDirError(
                 coded(
                     "path.no_locks",
-                    "{path} can't be locked ({why}), and without a lock two nodes could damage it."
-                    " Use a local disk for metadata_dir, or a mount that supports flock",
-                    path=directory,
-                    why=error.strerror or str(error),
+                    t"{directory} can't be locked ({error.strerror or str(error):message}), and"
+                    t" without a lock two nodes could damage it. Use a local disk for"
+                    t" metadata_dir, or a mount that supports flock",
+                    names="path why",
                 )
             ) from None
         yield

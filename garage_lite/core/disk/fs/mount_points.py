@@ -15,7 +15,7 @@ from garage_lite.core.disk.fs.files import real_path
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 FSTAB: Final = "/etc/fstab"
 UNITS: Final = "/etc/systemd/system"
@@ -29,11 +29,10 @@ def require_mounted(files: Files, path: str) -> None:
         raise DataDirError(
             coded(
                 "path.not_mounted",
-                "{path} is not used, because no disk is mounted at {point}, although {source}"
-                " names one. Mount it. If no disk belongs there any more, remove that entry",
-                path=path,
-                point=found[0],
-                source=found[1],
+                t"{path} is not used, because no disk is mounted at {found[0]}, although"
+                t" {found[1]} names one. Mount it. If no disk belongs there any more, remove that"
+                t" entry",
+                names="path point source",
             )
         )
 

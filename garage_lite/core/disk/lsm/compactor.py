@@ -62,6 +62,7 @@ from garage_lite.core.lsm.manifest import SSTableEntry
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import merge, reblock, without_deletions, without_ranges
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
+from garage_lite.core.text.message import said
 
 _log: Final = logging.getLogger(__name__)
 
@@ -444,7 +445,7 @@ class Compactor:
         except OSError as error:
             if error.errno in NO_SPACE_ERRNOS:
                 raise
-            self.error = f"compaction stopped: {error}"
+            self.error = said(t"compaction stopped: {error:message}")
             _log.error("%s", self.error)
             self.reclaimer.stop(StorageFailed(self.error))
         finally:

@@ -53,6 +53,7 @@ from garage_lite.core.lsm.merge import live_rows, without_ranges
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
 from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import Buffer, Files
+from garage_lite.core.text.message import said
 
 REDUNDANCY_CHECK: Final = "redundancy"
 """The check that reports damage which parity or the manifest's copy repairs without any loss."""
@@ -229,14 +230,18 @@ def examine(
     try:
         names = own_names(files, directory)
     except OSError as error:
-        raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
+        raise StorageFailed(
+            said(t"the metadata in {directory} can't be read: {error:message}")
+        ) from error
     access = ReadContext(ByteCache(cache_bytes), ByteCache(cache_bytes))
     found = ExaminedStore(files, directory, suffix_bytes, LsmManifest(new_id), _access=access)
     try:
         _examine(found, names, findings, check)
     except OSError as error:
         found.close()
-        raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
+        raise StorageFailed(
+            said(t"the metadata in {directory} can't be read: {error:message}")
+        ) from error
     return found
 
 
@@ -309,7 +314,7 @@ def _load_manifest(found: ExaminedStore, names: list[str], findings: Findings) -
         found.rewrite = True
     elif any(not name.startswith(MANIFEST) for name in names):
         raise DataDirError(
-            f"{directory} holds files but no metadata: it is not a metadata directory"
+            said(t"{directory} holds files but no metadata: it is not a metadata directory")
         )
 
 

@@ -50,6 +50,7 @@ from garage_lite.core.lsm.memtable import ROW_OVERHEAD_BYTES, Memtable
 from garage_lite.core.lsm.wal import DROP, PAGE_BYTES, WalReader
 from garage_lite.core.optional import unmap_file_pages
 from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.text.message import said
 
 _log: Final = logging.getLogger(__name__)
 
@@ -250,9 +251,13 @@ def recover(
             _remove_garbage(files, directory, names, found)
             _trim_if_stuck(files, directory, found, log_file_bytes)
     except (PermissionError, NotADirectoryError, FileNotFoundError) as error:
-        raise DataDirError(f"the metadata directory {directory} can't be used: {error}") from error
+        raise DataDirError(
+            said(t"the metadata directory {directory} can't be used: {error:message}")
+        ) from error
     except OSError as error:
-        raise StorageFailed(f"the metadata in {directory} can't be read: {error}") from error
+        raise StorageFailed(
+            said(t"the metadata in {directory} can't be read: {error:message}")
+        ) from error
     return found
 
 
@@ -294,9 +299,11 @@ def _refuse_unless_empty(directory: str, names: Sequence[str]) -> None:
     unexpected = [name for name in names if name not in (MANIFEST_NEW, MANIFEST_COPY + NEW_SUFFIX)]
     if unexpected:
         raise DataDirError(
-            f"{directory} holds files but no metadata manifest (for example {unexpected[0]}): it "
-            "is not a metadata directory, or its manifest was lost. Use an empty directory, or "
-            "restore a snapshot"
+            said(
+                t"{directory} holds files but no metadata manifest (for example {unexpected[0]}):"
+                t" it is not a metadata directory, or its manifest was lost. Use an empty"
+                t" directory, or restore a snapshot"
+            )
         )
 
 
@@ -333,7 +340,7 @@ def _replay(files: Files, directory: str, names: list[str], found: Recovered) ->
         if reader.damage and holes:
             # Unlike corruption, a read error may be transient, and the records may be readable
             # later.
-            raise StorageFailed(f"{path} can't be read: {reader.damage}")
+            raise StorageFailed(said(t"{path} can't be read: {reader.damage:message}"))
         if reader.damage:
             damage.append(f"{path}: {reader.damage}")
         if reader.damage or holes:  # never reuse a file that cannot be read

@@ -43,6 +43,7 @@ from garage_lite.core.lsm.memtable import Batch, Memtable
 from garage_lite.core.lsm.merge import reblock
 from garage_lite.core.lsm.sstable import BLOCK_BYTES, BLOCK_ROWS, SSTableBuilder
 from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.text.message import said
 
 _UNBOUNDED: Final = SSTableLimits(1 << 40, 1 << 60)
 """No size limit is needed, because a replacement is no larger than its source."""
@@ -106,10 +107,14 @@ def repair(found: ExaminedStore, rebuild: Rebuild | None = None) -> list[str]:
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise StorageFailed(
-                f"the disk of {found.directory} has no room for the repair. Free some space, or"
-                " copy the directory to a larger disk, and repair again"
+                said(
+                    t"the disk of {found.directory} has no room for the repair. Free some space,"
+                    t" or copy the directory to a larger disk, and repair again"
+                )
             ) from error
-        raise StorageFailed(f"{found.directory} could not be repaired: {error}") from error
+        raise StorageFailed(
+            said(t"{found.directory} could not be repaired: {error:message}")
+        ) from error
 
 
 def _repair_from_redundancy(found: ExaminedStore) -> list[str]:

@@ -20,6 +20,7 @@ from garage_lite.core.lsm.doctor import SSTableCheck, block_at
 from garage_lite.core.lsm.memtable import Batch
 from garage_lite.core.lsm.merge import live_rows, without_ranges
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 
 _UNKNOWN_STORE_ID: Final = bytes(16)
 
@@ -74,7 +75,7 @@ class ReadableRows:
     ) -> None:
         """Check every file. Raises DataDirError and StorageFailed like `examine`."""
         if not files.exists(directory):
-            raise DataDirError(f"there is no metadata in {directory}")
+            raise DataDirError(said(t"there is no metadata in {directory}"))
         found = examine(
             files, directory, suffix_bytes, _UNKNOWN_STORE_ID, Findings(), cache_bytes, check
         )

@@ -62,7 +62,7 @@ from garage_lite.core.lsm.overlay import Overlay
 from garage_lite.core.lsm.parity import parity_bytes
 from garage_lite.core.lsm.wal import DROP, HEADER_BYTES, PAGE_BYTES, ROWS, pack_rows
 from garage_lite.core.ports import Clock, Entropy, Files
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 
 _log: Final = logging.getLogger(__name__)
 
@@ -434,7 +434,9 @@ class MetadataStore:
         error, self._in_wal = job.exception(), []
         self._stalls.settle()
         if error is not None:
-            self._stop_writing(f"the metadata log can't be written: {error}", batch, error)
+            self._stop_writing(
+                said(t"the metadata log can't be written: {error:message}"), batch, error
+            )
             return
         done = job.result()
         self.commits.written(self._clock.monotonic_us() - begun, len(batch))
@@ -587,7 +589,9 @@ class MetadataStore:
             await self._compactor.reclaimer.compact()
             after, wal_bytes = await self._live_files.disk_usage()
         except OSError as error:
-            raise StorageFailed(f"the metadata directory can't be read: {error}") from error
+            raise StorageFailed(
+                said(t"the metadata directory can't be read: {error:message}")
+            ) from error
         kept = await self._live_files.kept_by_snapshots(self._snapshots)
         only_there = [size for n, size in kept.items() if n not in self._live_files.opened]
         return CompactionReport(before, after, wal_bytes, sum(only_there))
@@ -606,7 +610,7 @@ class MetadataStore:
         try:
             await self._live_files.forget_damage(self._wal.trim_quarantined)
         except OSError as error:
-            self._stop_writing(f"the metadata can't be written: {error}")
+            self._stop_writing(said(t"the metadata can't be written: {error:message}"))
             raise StorageFailed(self._failed) from error
 
     async def scrub(self, *, paced: bool = True) -> bool:
@@ -639,7 +643,9 @@ class MetadataStore:
         try:
             await self._live_files.set_format(FORMAT)
         except OSError as error:
-            raise StorageFailed(f"the metadata manifest can't be written: {error}") from error
+            raise StorageFailed(
+                said(t"the metadata manifest can't be written: {error:message}")
+            ) from error
 
     async def verify_for_snapshot(self) -> bool:
         """Like `scrub`, without pauses. Raises DiskNotResponding."""
@@ -700,7 +706,9 @@ class MetadataStore:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT):
                     raise DiskFull from error
                 why = await self._loop.run_in_executor(self._pool, describe, error, path)
-                raise StorageFailed(f"the snapshot could not be made: {why}") from error
+                raise StorageFailed(
+                    said(t"the snapshot could not be made: {why:message}")
+                ) from error
 
     async def prune_snapshots(self, keep: int, like: str = "*", newest: str = "") -> None:
         """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name

@@ -65,6 +65,7 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 from garage_lite.core.table.schema import Change, Removal
+from garage_lite.core.text.message import said
 
 log = logging.getLogger(__name__)
 
@@ -476,7 +477,7 @@ class PackCompaction:
                 await self._quarantine_or_fail(each.record)
         for each in read:
             if each.error is not None:
-                raise StorageFailed(f"{each.error.message}; its pack is kept")
+                raise StorageFailed(said(t"{each.error.message:message}; its pack is kept"))
         await self._drop([each.record for each in read if each.stored is None])
         found = [(each.record, each.stored) for each in read if each.stored is not None]
         await move_records(self._packs, directory, found)

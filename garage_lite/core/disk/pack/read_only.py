@@ -16,6 +16,7 @@ from garage_lite.core.disk.pack.stopped import GetRow, StoppedPacks
 from garage_lite.core.errors import BlockCorrupt, BlockMissing, DiskUnavailable, StorageFailed
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 
 
 class VerifiedBlock(NamedTuple):
@@ -83,6 +84,8 @@ class ReadOnlyBlocks:
             except BlockCorrupt:
                 failure = BlockCorrupt(f"block {block.hex()} is corrupt")
             except OSError as error:
-                failure = StorageFailed(f"block {block.hex()} cannot be read: {error.strerror}")
+                failure = StorageFailed(
+                    said(t"block {block.hex()} cannot be read: {error.strerror:message}")
+                )
                 failure.__cause__ = error
         raise failure

@@ -17,6 +17,7 @@ from typing import Final
 
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.model.access.wildcard import Patterns
+from garage_lite.core.text.message import said
 
 Facts = Callable[[str], Sequence[str] | None]
 """Returns the request's values for a condition key, which are empty if it has none. None means that
@@ -160,7 +161,9 @@ def compile_condition(name: str, key_name: str, values: Sequence[str]) -> Condit
     family, slash, tag = key_name.partition("/")
     family = family.lower() + slash
     if family not in _KINDS or (slash and not tag):
-        raise MalformedPolicy(f"Policy has an invalid or unsupported condition key: {key_name!a}")
+        raise MalformedPolicy(
+            said(t"Policy has an invalid or unsupported condition key: {key_name!a}")
+        )
     key = family + tag
     if key == COPY_SOURCE:
         values = [value.removeprefix("/") for value in values]
@@ -171,9 +174,9 @@ def compile_condition(name: str, key_name: str, values: Sequence[str]) -> Condit
     plain = rest.removesuffix("IfExists")
     positive = _NEGATIONS.get(plain, plain)
     if positive not in _OPERATORS or quantifier not in ("", "ForAllValues", "ForAnyValue"):
-        raise MalformedPolicy(f"Invalid or unsupported Condition type: {name!a}")
+        raise MalformedPolicy(said(t"Invalid or unsupported Condition type: {name!a}"))
     if _OPERATORS[positive] not in _KINDS[family]:
-        raise MalformedPolicy(f"The Condition type {name} does not apply to {key_name!a}")
+        raise MalformedPolicy(said(t"The Condition type {name} does not apply to {key_name!a}"))
     matches, negated = _matcher(positive, values), positive != plain
     test = (lambda value: not matches(value)) if negated else matches
     needs_all = quantifier == "ForAllValues" or (negated and not quantifier)
@@ -214,7 +217,7 @@ def is_within(address: str, networks: Sequence[Network]) -> bool:
 
 def _boolean(text: str) -> str:
     if text.lower() not in ("true", "false"):
-        raise MalformedPolicy(f"A condition needs true or false, not {text!a}")
+        raise MalformedPolicy(said(t"A condition needs true or false, not {text!a}"))
     return text.lower()
 
 
@@ -222,7 +225,7 @@ def _network(text: str) -> Network:
     try:
         return ip_network(text, strict=False)
     except ValueError:
-        raise MalformedPolicy(f"Invalid IP address in Conditions: {text!a}") from None
+        raise MalformedPolicy(said(t"Invalid IP address in Conditions: {text!a}")) from None
 
 
 def _number(text: str) -> float:
@@ -231,7 +234,7 @@ def _number(text: str) -> float:
     except ValueError:
         number = float("nan")
     if not isfinite(number):
-        raise MalformedPolicy(f"A condition needs a number, not {text!a}")
+        raise MalformedPolicy(said(t"A condition needs a number, not {text!a}"))
     return number
 
 
@@ -243,4 +246,4 @@ def _seconds(text: str) -> float:
         moment = datetime.fromisoformat(text)
         return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
     except ValueError, OverflowError:
-        raise MalformedPolicy(f"A condition needs an ISO 8601 date, not {text!a}") from None
+        raise MalformedPolicy(said(t"A condition needs an ISO 8601 date, not {text!a}")) from None

@@ -22,6 +22,7 @@ from garage_lite.core.model.access.settings import (
     policy_of,
 )
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.text.message import said
 
 _SID: Final = "PublicRead"
 
@@ -97,9 +98,11 @@ def without_public_read(text: str) -> str | None:
             continue
         if not is_plain_public(each):
             raise NotAllowedHere(
-                f"Statement {index + 1} of the bucket policy allows requests without a key, and has"
-                " conditions, exceptions or actions other than reading and listing. Nothing was"
-                " changed. Edit the policy to remove that statement."
+                said(
+                    t"Statement {index + 1} of the bucket policy allows requests without a key,"
+                    t" and has conditions, exceptions or actions other than reading and listing."
+                    t" Nothing was changed. Edit the policy to remove that statement."
+                )
             )
         dropped.add(index)
     return edit_statements(

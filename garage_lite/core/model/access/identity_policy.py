@@ -26,7 +26,7 @@ from garage_lite.core.model.access.parser import (
 from garage_lite.core.model.access.statements import Statement
 from garage_lite.core.model.access.variables import NO_VARIABLES, Variables, substituted
 from garage_lite.core.model.access.wildcard import Patterns, remainders
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 ALL: Final = actions.ALL | {actions.CREATE_BUCKET, actions.LIST_ALL_BUCKETS}
 MINIO_ID: Final = "MinIO"
@@ -80,8 +80,13 @@ def _statement(variables: Variables, members: dict[str, Any]) -> IdentityStateme
     arns = texts_of(resource, "Resource", variables=True)
     for arn in arns:
         if arn != "*" and (not arn.startswith(ARN) or arn == ARN):
-            text = "A resource must be * or begin with arn:aws:s3:::NAME, not {arn}"
-            raise MalformedPolicy(coded("policy.resource_start", text, arn=ascii(arn)))
+            raise MalformedPolicy(
+                coded(
+                    "policy.resource_start",
+                    t"A resource must be * or begin with arn:aws:s3:::NAME, not {ascii(arn)}",
+                    names="arn",
+                )
+            )
     statement = replace(
         statement,
         objects=Patterns(arn.removeprefix(ARN) for arn in substituted(arns, variables)),
@@ -98,7 +103,7 @@ def _matching_actions(pattern: str) -> frozenset[str]:
     found = frozenset(action for action in ALL if matches(action.lower()))
     is_other = any(matches(f"s3:{name}") for name in _OTHER_ACTIONS.lower().split())
     if not found and not is_other and not pattern.lower().startswith(_OTHER_SERVICES):
-        raise MalformedPolicy(f"Policy has invalid action: {pattern!a}")
+        raise MalformedPolicy(said(t"Policy has invalid action: {pattern!a}"))
     return found
 
 

@@ -23,8 +23,8 @@ from garage_lite.core.model.access.conditions import (
 from garage_lite.core.model.access.statements import Policy, Statement
 from garage_lite.core.model.access.variables import NO_VARIABLES, Variables, substituted
 from garage_lite.core.model.access.wildcard import Patterns
-from garage_lite.core.text.coded import shortened, with_code
 from garage_lite.core.text.documents import json_problem, repair_json
+from garage_lite.core.text.message import said, shortened, with_code
 from garage_lite.core.text.normalize import TextError, decode_text
 
 ARN: Final = "arn:aws:s3:::"
@@ -49,7 +49,7 @@ def policy_text(body: bytes) -> str:
     try:
         text = repair_json(decode_text(body, keep_line_ends=True))
     except TextError as error:
-        raise MalformedPolicy(f"Policies must be UTF-8: {error}") from None
+        raise MalformedPolicy(said(t"Policies must be UTF-8: {error}")) from None
     if len(text.encode()) > BUCKET_POLICY_BYTES_MAX:
         raise too_large()
     depth, quoted, escaped = 0, False, False
@@ -66,7 +66,9 @@ def policy_text(body: bytes) -> str:
 
 def too_large() -> MalformedPolicy:
     return MalformedPolicy(
-        f"Policy exceeds the maximum allowed document size of {BUCKET_POLICY_BYTES_MAX} bytes."
+        said(
+            t"Policy exceeds the maximum allowed document size of {BUCKET_POLICY_BYTES_MAX} bytes."
+        )
     )
 
 
@@ -103,13 +105,15 @@ def parse_statements[T](text: str, compile_one: Callable[[dict[str, Any]], T]) -
             statements.append(compile_one(members))
         except MalformedPolicy as error:
             why = shortened(error.message, 300)
-            text = with_code(f"{why} (statement {number})", "policy.statement", why=why)
+            text = with_code(
+                said(t"{why:message} (statement {number})"), "policy.statement", why=why
+            )
             raise MalformedPolicy(text) from None
     return statements
 
 
 def _invalid_json(error: json.JSONDecodeError) -> MalformedPolicy:
-    return MalformedPolicy(f"Policies must be valid JSON: {json_problem(error)}")
+    return MalformedPolicy(said(t"Policies must be valid JSON: {json_problem(error):message}"))
 
 
 def unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
@@ -117,17 +121,17 @@ def unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members: dict[str, Any] = {}
     for name, value in pairs:
         if name in members:
-            raise MalformedPolicy(f"The field {name[:100]!a} appears twice in one object")
+            raise MalformedPolicy(said(t"The field {name[:100]!a} appears twice in one object"))
         members[name] = value
     return members
 
 
 def _check_fields(members: Any, known: Collection[str], what: str) -> None:
     if not isinstance(members, dict):
-        raise MalformedPolicy(f"{what} must be a JSON object")
+        raise MalformedPolicy(said(t"{what} must be a JSON object"))
     for name in members:
         if name not in known:
-            raise MalformedPolicy(f"Unknown field {name[:100]!a}")
+            raise MalformedPolicy(said(t"Unknown field {name[:100]!a}"))
 
 
 def is_deny(members: dict[str, Any]) -> bool:
@@ -185,9 +189,9 @@ def either(members: dict[str, Any], name: str) -> tuple[Any, bool]:
     """Return the value of a field or of its Not form, and whether it is the Not form."""
     negated = f"Not{name}" in members
     if negated and name in members:
-        raise MalformedPolicy(f"{name} and Not{name} cannot be used together")
+        raise MalformedPolicy(said(t"{name} and Not{name} cannot be used together"))
     if not negated and name not in members:
-        raise MalformedPolicy(f"Missing required field {name}")
+        raise MalformedPolicy(said(t"Missing required field {name}"))
     return members[f"Not{name}" if negated else name], negated
 
 
@@ -196,12 +200,12 @@ def texts_of(value: Any, what: str, *, variables: bool = False) -> list[str]:
     values = value if isinstance(value, list) else [value]
     texts = [str(each).lower() if isinstance(each, bool) else each for each in values]
     if not texts or not all(isinstance(text, str) for text in texts):
-        raise MalformedPolicy(f"{what} must be a string or a non-empty list of strings")
+        raise MalformedPolicy(said(t"{what} must be a string or a non-empty list of strings"))
     for text in texts:
         if "${" in text and not variables:
-            raise MalformedPolicy(f"Policy variables are not supported in {what}: {text!a}")
+            raise MalformedPolicy(said(t"Policy variables are not supported in {what}: {text!a}"))
         if any("\ud800" <= character <= "\udfff" for character in text):
-            raise MalformedPolicy(f"{what} is not valid Unicode: {text!a}")
+            raise MalformedPolicy(said(t"{what:message} is not valid Unicode: {text!a}"))
     return texts
 
 
@@ -222,14 +226,14 @@ def key_id_of(name: str) -> str:
     account, _, resource = name.removeprefix(_IAM_ARN).partition(":")
     key_id = account if resource == "root" else resource.removeprefix("user/")
     if not name.startswith(_IAM_ARN) or key_id in (resource, "*"):
-        raise MalformedPolicy(f"Invalid principal in policy: {name!a}")
+        raise MalformedPolicy(said(t"Invalid principal in policy: {name!a}"))
     return key_id
 
 
 def _matching_actions(pattern: str) -> frozenset[str]:
     found = _expand(pattern.lower()) if len(pattern) < 100 else None
     if not found:
-        raise MalformedPolicy(f"Policy has invalid action: {pattern!a}")
+        raise MalformedPolicy(said(t"Policy has invalid action: {pattern!a}"))
     return found
 
 
@@ -248,7 +252,7 @@ def _resource(arn: str, bucket_names: Collection[str] | None) -> tuple[bool, str
         if not arn.startswith(ARN) or not known:
             example = min(bucket_names, default="BUCKET")
             raise MalformedPolicy(
-                f"Policy has invalid resource: it must be in {ARN}{example}, but is {arn!a}"
+                said(t"Policy has invalid resource: it must be in {ARN}{example}, but is {arn!a}")
             )
     if slash:
         return False, key
@@ -272,8 +276,10 @@ def _conditions(block: Any, named: frozenset[str], variables: Variables) -> tupl
     found = compile_conditions(block, variables)
     for condition in found:
         if condition.key in LISTING_KEYS and named.isdisjoint(actions.LISTINGS):
-            raise MalformedPolicy(f"The condition key {condition.key} applies only to listings")
+            raise MalformedPolicy(
+                said(t"The condition key {condition.key} applies only to listings")
+            )
         others = named - actions.ON_EXISTING_OBJECTS
         if condition.key.startswith(EXISTING_TAG) and others:
-            raise MalformedPolicy(f"s3:ExistingObjectTag does not apply to {min(others)}")
+            raise MalformedPolicy(said(t"s3:ExistingObjectTag does not apply to {min(others)}"))
     return found

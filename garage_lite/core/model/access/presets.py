@@ -25,6 +25,7 @@ from garage_lite.core.model.access.settings import compiled, policy_of
 from garage_lite.core.model.access_keys import DEVICE
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.model.compatibility import ANONYMOUS_POLICY
+from garage_lite.core.text.message import said
 
 AccessKind = Literal["read", "list", "write", "read-settings", "change-settings"]
 _KINDS: Final[dict[AccessKind, Set[str]]] = {
@@ -54,7 +55,7 @@ def parse_prefix(text: str) -> str:
     if not text.endswith(("*", "/")):
         prefix += "/"
     if len(prefix.encode()) > KEY_BYTES_MAX:
-        raise InvalidArgument(f"A prefix can have at most {KEY_BYTES_MAX:,} bytes.")
+        raise InvalidArgument(said(t"A prefix can have at most {KEY_BYTES_MAX:,} bytes."))
     return prefix
 
 

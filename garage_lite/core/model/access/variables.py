@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from garage_lite.core.errors import MalformedPolicy
+from garage_lite.core.text.message import said
 
 USERNAME: Final = "aws:username"
 USER_ID: Final = "aws:userid"
@@ -24,7 +25,7 @@ def substituted(texts: Iterable[str], variables: Variables) -> list[str]:
     for text in texts:
         if "${" in _VARIABLE.sub("", text):
             raise MalformedPolicy(
-                f"The only policy variables are aws:username and aws:userid: {text!a}"
+                said(t"The only policy variables are aws:username and aws:userid: {text!a}")
             )
         if all(name.lower() in variables for name in _VARIABLE.findall(text)):
             found.append(_VARIABLE.sub(lambda match: variables[match[1].lower()], text))

@@ -15,6 +15,7 @@ from urllib.parse import unquote_to_bytes
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KEY_BYTES_MAX, NOTIFICATION_RULES_MAX
 from garage_lite.core.model.buckets import Bucket
+from garage_lite.core.text.message import said
 
 DOCUMENT: Final = "notification"
 TARGETS: Final = "notification-targets"
@@ -132,28 +133,32 @@ def check_rules(rules: Sequence[Rule], targets: Container[str]) -> None:
     """Raise InvalidArgument unless the rules are valid and name only `targets`."""
     if len(rules) > NOTIFICATION_RULES_MAX:
         raise InvalidArgument(
-            f"A bucket can have at most {NOTIFICATION_RULES_MAX} notification rules."
+            said(t"A bucket can have at most {NOTIFICATION_RULES_MAX} notification rules.")
         )
     for rule in rules:
         _check_rule(rule, targets)
     selected = map(_selected, rules)
     for (one, events), (other, others) in combinations(zip(rules, selected, strict=True), 2):
         if one["id"] == other["id"]:
-            raise InvalidArgument(f"Two notification rules have the id {one['id']!r}.")
+            raise InvalidArgument(said(t"Two notification rules have the id {one['id']!r}."))
         if others <= events and _scope(one) == _scope(other):
             # `mc event add --ignore-existing` reports success if it finds the second sentence.
             raise InvalidArgument(
-                f"Configuration is ambiguously defined: the rule {one['id']!r} already sends these"
-                " events. An object key name filtering rule defined with overlapping prefixes,"
-                " overlapping suffixes, or overlapping combinations of prefixes and suffixes for"
-                " the same event types."
+                said(
+                    t"Configuration is ambiguously defined: the rule {one['id']!r} already sends"
+                    t" these events. An object key name filtering rule defined with overlapping"
+                    t" prefixes, overlapping suffixes, or overlapping combinations of prefixes and"
+                    t" suffixes for the same event types."
+                )
             )
         may_overlap = is_minio_arn(one["arn"]) and is_minio_arn(other["arn"])
         if events & others and _filters_overlap(one, other) and not may_overlap:
             raise InvalidArgument(
-                f"Configuration is ambiguously defined. The rules {one['id']!r} and"
-                f" {other['id']!r} select the same event type, and their prefixes and suffixes"
-                " overlap."
+                said(
+                    t"Configuration is ambiguously defined. The rules {one['id']!r} and"
+                    t" {other['id']!r} select the same event type, and their prefixes and suffixes"
+                    t" overlap."
+                )
             )
 
 
@@ -163,17 +168,19 @@ def _scope(rule: Rule) -> tuple[str, str, str]:
 
 def _check_rule(rule: Rule, targets: Container[str]) -> None:
     if len(rule["id"].encode()) > _ID_BYTES_MAX:
-        raise InvalidArgument(f"The id of a rule can have at most {_ID_BYTES_MAX} bytes.")
+        raise InvalidArgument(said(t"The id of a rule can have at most {_ID_BYTES_MAX} bytes."))
     if max(len(rule["prefix"].encode()), len(rule["suffix"].encode())) > KEY_BYTES_MAX:
-        raise InvalidArgument(f"A prefix or suffix can have at most {KEY_BYTES_MAX} bytes.")
+        raise InvalidArgument(said(t"A prefix or suffix can have at most {KEY_BYTES_MAX} bytes."))
     if not rule["events"] or len(rule["events"]) > len(_SELECTED):
-        raise InvalidArgument(f"A rule needs 1 to {len(_SELECTED)} events.")
+        raise InvalidArgument(said(t"A rule needs 1 to {len(_SELECTED)} events."))
     for event in rule["events"]:
         if event not in _SELECTED:
             raise InvalidArgument(
-                f"The event is not supported for notifications: {event[:100]!r}. Use"
-                " s3:ObjectCreated:*, s3:ObjectRemoved:*, s3:ObjectAccessed:*,"
-                " s3:LifecycleExpiration:* or one of their events."
+                said(
+                    t"The event is not supported for notifications: {event[:100]!r}. Use"
+                    t" s3:ObjectCreated:*, s3:ObjectRemoved:*, s3:ObjectAccessed:*,"
+                    t" s3:LifecycleExpiration:* or one of their events."
+                )
             )
     target = target_of(rule["arn"])
     if target not in targets and is_minio_arn(rule["arn"]) and not rule["arn"].endswith(":webhook"):
@@ -183,14 +190,18 @@ def _check_rule(rule: Rule, targets: Container[str]) -> None:
         )
     if target is None:
         raise InvalidArgument(
-            f"The ARN is not well formed: {rule['arn'][:_ARN_CHARS_MAX]!r}. Use"
-            f" {arn_of('TARGET', 'REGION')} or arn:minio:sqs::TARGET:webhook."
+            said(
+                t"The ARN is not well formed: {rule['arn'][:_ARN_CHARS_MAX]!r}. Use"
+                t" {arn_of('TARGET', 'REGION')} or arn:minio:sqs::TARGET:webhook."
+            )
         )
     if target not in targets:
         raise InvalidArgument(
-            "Unable to validate the following destination configurations: there is no target"
-            f" named {target}. The administrator defines one with"
-            " `garage-lite notification set-target`."
+            said(
+                t"Unable to validate the following destination configurations: there is no target"
+                t" named {target}. The administrator defines one with `garage-lite notification"
+                t" set-target`."
+            )
         )
 
 

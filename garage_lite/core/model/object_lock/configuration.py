@@ -18,6 +18,7 @@ from typing import Any, Final
 from garage_lite.core.crdt import Lww
 from garage_lite.core.errors import InvalidRetentionPeriod
 from garage_lite.core.model.buckets import Bucket, Versioning
+from garage_lite.core.text.message import said
 
 DOCUMENT: Final = "object-lock"
 PERMANENT_VERSIONING: Final = Lww(1 << 62, int(Versioning.ENABLED))
@@ -46,7 +47,9 @@ class DefaultRetention:
             raise InvalidRetentionPeriod("A default retention needs either days or years.")
         if not 0 < (self.days or 0) <= DAYS_MAX and not 0 < (self.years or 0) <= YEARS_MAX:
             raise InvalidRetentionPeriod(
-                f"The default retention must be 1 to {DAYS_MAX} days or 1 to {YEARS_MAX} years."
+                said(
+                    t"The default retention must be 1 to {DAYS_MAX} days or 1 to {YEARS_MAX} years."
+                )
             )
 
     @property

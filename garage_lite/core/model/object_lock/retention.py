@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 from garage_lite.core.crdt import LwwMap
 from garage_lite.core.errors import ObjectLocked
 from garage_lite.core.model.object_lock.configuration import DefaultRetention, LockMode
+from garage_lite.core.text.message import said
 
 RETENTION: Final = "retention"
 LEGAL_HOLD: Final = "legal-hold"
@@ -128,6 +129,8 @@ def check_change(
         return
     if new is None or new.mode is not old.mode or new.until_ms < old.until_ms:
         raise ObjectLocked(
-            "Access Denied because the version is protected by Object Lock in"
-            f" {old.mode.value.lower()} mode until {old.until_text}."
+            said(
+                t"Access Denied because the version is protected by Object Lock in"
+                t" {old.mode.value.lower():message} mode until {old.until_text}."
+            )
         )

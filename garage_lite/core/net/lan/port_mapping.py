@@ -15,6 +15,7 @@ from garage_lite.core.backoff import backoff
 from garage_lite.core.errors import BadContent, Unavailable
 from garage_lite.core.net.rpc.sockets import datagram_socket
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.discovery.port_mapping import (
     PCP,
@@ -260,7 +261,7 @@ class PortMapper:
         try:
             return await router.map(port, seconds, self._external_port)
         except OSError as error:
-            raise NoRouter(f"The router can't be asked: {error.strerror}.") from error
+            raise NoRouter(said(t"The router can't be asked: {error.strerror:message}.")) from error
 
     def _set(self, mapping: Mapping | None) -> None:
         self.mapping = mapping

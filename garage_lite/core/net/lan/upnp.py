@@ -13,7 +13,7 @@ from typing import Final
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.net.lan.port_mapping import NoRouter
 from garage_lite.core.net.programs import run_program
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.discovery import upnp
 from garage_lite.core.wire.discovery.port_mapping import UPNP, Mapping
 
@@ -61,9 +61,10 @@ class Upnpc:
             raise NoRouter(
                 coded(
                     "router.no_upnpc",
-                    "The router does not answer by PCP or NAT-PMP, and UPnP needs the program"
-                    " upnpc, which can't be run ({reason}). On Debian: apt install miniupnpc",
-                    reason=error.strerror or str(error),
+                    t"The router does not answer by PCP or NAT-PMP, and UPnP needs the program"
+                    t" upnpc, which can't be run ({error.strerror or str(error):message}). On"
+                    t" Debian: apt install miniupnpc",
+                    names="reason",
                 )
             ) from error
 

@@ -21,7 +21,7 @@ import msgpack
 from garage_lite.core.errors import Forbidden, InvalidArgument, StorageFailed
 from garage_lite.core.ids import NodeId
 from garage_lite.core.ports import Clock, Entropy
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import AdmissionMode, Members, MemberStatus, read_members
@@ -157,7 +157,7 @@ class Admission:
         if self.members.status(node) is MemberStatus.REMOVED:
             self._banned_at_ms[node] = self._clock.monotonic_ms()
             raise Removed(
-                f"node {name} was removed from the cluster and is not allowed to reconnect"
+                said(t"node {name} was removed from the cluster and is not allowed to reconnect")
             )
         raise NotAdmitted(
             f'node {name} is not admitted: this cluster has rpc_admission = "explicit". Invite it '
@@ -174,8 +174,10 @@ class Admission:
         """Raise Removed, with a message for the administrator, if the node was removed."""
         if self.members.status(node) is MemberStatus.REMOVED:
             raise Removed(
-                f"node {node.hex()[:16]} was removed from the cluster: admit it again with "
-                "`garage-lite node admit`"
+                said(
+                    t"node {node.hex()[:16]} was removed from the cluster: admit it again with"
+                    t" `garage-lite node admit`"
+                )
             )
 
     def check_client(self, node: NodeId) -> None:
@@ -263,7 +265,7 @@ class Admission:
         expires_us = self._clock.now_us() + seconds * 1_000_000
         async with self._editing:
             if len(self.invitations()) >= INVITATIONS_MAX:
-                raise InvalidArgument(f"there are already {INVITATIONS_MAX} open invitations")
+                raise InvalidArgument(said(t"there are already {INVITATIONS_MAX} open invitations"))
             await self._save_invitations(
                 [*self._known(), OpenInvitation(network_key(secret), expires_us)]
             )

@@ -18,6 +18,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.net.rpc.transport import Unreachable
+from garage_lite.core.text.message import shortened
 from garage_lite.core.wire.address import Peer, TcpAddress
 from garage_lite.core.wire.discovery.reachability import DialAttempt, DialBackResult
 from garage_lite.core.wire.frames import WireDamaged
@@ -74,7 +75,7 @@ class DialBack:
         except TimeoutError:
             return [str(address), False, "no answer"]
         except Unreachable as error:
-            return [str(address), False, error.message[:200]]
+            return [str(address), False, shortened(error.message, 200)]
         return [str(address), True, ""]
 
 

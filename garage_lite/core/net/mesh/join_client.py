@@ -23,7 +23,7 @@ from garage_lite.core.net.rpc.session import RpcClient
 from garage_lite.core.net.rpc.transport import HandshakeRefused, OtherVersion, Unreachable
 from garage_lite.core.ports import Clock, Entropy
 from garage_lite.core.tasks import cancel_and_wait
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, joined, said
 from garage_lite.core.wire.address import Address, Peer, TcpAddress, parse_peer
 from garage_lite.core.wire.discovery.reachability import ReachableAddresses
 from garage_lite.core.wire.hello import WIRE_VERSION
@@ -145,7 +145,7 @@ async def _at_any_address[T](
                 return await send(client, address)
         except PeerFailed as error:
             fault = _FAULTS.get(error.code, JoinFault.REFUSED)
-            raise JoinFailed(fault, f"The node refused: {error.message}.") from error
+            raise JoinFailed(fault, said(t"The node refused: {error.message:message}.")) from error
 
     async def at_name(address: TcpAddress) -> T:
         return await _first(
@@ -181,29 +181,29 @@ async def _first[T](attempts: list[Coroutine[Any, Any, T]], failures: list[Unrea
 def _unreachable_error(invitation: Invitation, failures: list[Unreachable]) -> JoinFailed:
     """Return the error for a join that reached no address, based on the attempt that got
     furthest."""
-    reasons = "; ".join(error.message for error in failures)
+    reasons = joined((error.message for error in failures), "; ")
     for kind, fault, text in _REASONS:
         if any(isinstance(error, kind) for error in failures):
-            return JoinFailed(fault, f"{text}: {reasons}")
+            return JoinFailed(fault, said(t"{text:message}: {reasons:message}"))
     match ReachableAddresses.of(invitation.addresses).scope:
         case "local":
             message: str = coded(
                 "join.local_only",
-                "The inviting node can't be reached, and the invitation has only local addresses."
-                " If that node is in another home, ask its owner to open its port and send a new"
-                " invitation. Otherwise, check that it is on. Details: {reason}",
-                reason=reasons,
+                t"The inviting node can't be reached, and the invitation has only local addresses."
+                t" If that node is in another home, ask its owner to open its port and send a new"
+                t" invitation. Otherwise, check that it is on. Details: {reasons:message}",
+                names="reason",
             )
         case "ipv6":
             message = coded(
                 "join.ipv6_only",
-                "The inviting node can't be reached, and its only public address is IPv6. This"
-                " network needs IPv6 too, and the other router must let the port through. Ask the"
-                " owner to open the port and send a new invitation. Details: {reason}",
-                reason=reasons,
+                t"The inviting node can't be reached, and its only public address is IPv6. This"
+                t" network needs IPv6 too, and the other router must let the port through. Ask the"
+                t" owner to open the port and send a new invitation. Details: {reasons:message}",
+                names="reason",
             )
         case _:
-            message = f"The inviting node can't be reached: {reasons}"
+            message = said(t"The inviting node can't be reached: {reasons:message}")
     return JoinFailed(JoinFault.UNREACHABLE, message)
 
 

@@ -14,7 +14,7 @@ from garage_lite.core.ids import NodeId
 from garage_lite.core.net.mesh.admission import Removed
 from garage_lite.core.net.rpc.transport import Link, OtherVersion, Unreachable
 from garage_lite.core.ports import Clock
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import HandshakeFailed
 from garage_lite.core.wire.hello import PREVIOUS_VERSION, Facts
@@ -163,10 +163,9 @@ class PeerWarnings:
             self._too_old[node] = OldPeer(hostname, self._clock.monotonic_ms())
         text = coded(
             "mesh.too_old",
-            "Node {node} runs a version before {version}, and can't connect to newer nodes. Update"
-            " it to {version} or later. It keeps its data.",
-            node=node.hex()[:16],
-            version=PREVIOUS_VERSION,
+            t"Node {node.hex()[:16]} runs a version before {PREVIOUS_VERSION}, and can't connect"
+            t" to newer nodes. Update it to {PREVIOUS_VERSION} or later. It keeps its data.",
+            names="node version version",
         )
         self.log_once(text)
         return _PeerTooOld(TOO_OLD, text, 409)

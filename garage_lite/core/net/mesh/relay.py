@@ -30,6 +30,7 @@ from garage_lite.core.net.mesh.link_table import LinkTable
 from garage_lite.core.net.rpc.session import RpcReply, RpcRequest
 from garage_lite.core.net.rpc.transport import Link, LinkUser, Unreachable
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.handshake import Handshake
 from garage_lite.core.wire.mux import NARROW_WINDOW_BYTES
@@ -217,7 +218,7 @@ class Relays:
                     return await self._reach_through(via, node, Link(handshake(), user))
                 except NodeError as error:
                     failure = error
-        raise Unreachable(f"nor through another node: {failure.message}")
+        raise Unreachable(said(t"nor through another node: {failure.message:message}"))
 
     async def _reach_through(self, via: NodeId, node: NodeId, link: Link) -> Link:
         up: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -237,7 +238,9 @@ class Relays:
             if not link.is_up:
                 link.abort(Unreachable("the handshake did not complete"))
         if not link.is_up:
-            raise Unreachable(f"the link through node {via.hex()[:16]} failed: {link.error}")
+            raise Unreachable(
+                said(t"the link through node {via.hex()[:16]} failed: {link.error:message}")
+            )
         return link
 
     async def accept_relayed(self, request: RpcRequest) -> Any:

@@ -13,6 +13,7 @@ from itertools import chain, zip_longest
 from typing import Final
 
 from garage_lite.core.net.rpc.transport import Link, Unreachable
+from garage_lite.core.text.message import joined, said
 from garage_lite.core.wire.address import Address, TcpAddress
 
 STAGGER_SECONDS: Final = 1.0
@@ -37,9 +38,9 @@ async def resolve_address(address: Address) -> Sequence[Address]:
         async with asyncio.timeout(RESOLVE_SECONDS):
             found = await loop.getaddrinfo(address.host, address.port)
     except TimeoutError as error:
-        raise Unreachable(f"{address.host}: the DNS lookup timed out") from error
+        raise Unreachable(said(t"{address.host}: the DNS lookup timed out")) from error
     except (OSError, UnicodeError) as error:
-        raise Unreachable(f"{address.host}: no address is known for this name") from error
+        raise Unreachable(said(t"{address.host}: no address is known for this name")) from error
     families: dict[int, dict[str, None]] = {}
     for family, *_, sockaddr in found:
         families.setdefault(family, {})[str(sockaddr[0])] = None
@@ -77,7 +78,7 @@ async def dial_first(addresses: Sequence[Address], dial: Dial) -> tuple[Address,
                 is_persistent |= failure.is_persistent
     finally:
         await _cancel_dials(list(running))
-    error = Unreachable("; ".join(failures) or "no address is known")
+    error = Unreachable(joined(failures, "; ") or "no address is known")
     error.is_persistent = is_persistent
     raise error
 

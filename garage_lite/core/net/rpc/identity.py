@@ -18,6 +18,7 @@ from garage_lite.core.disk.fs.atomic import make_directory_durably, read_whole, 
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.ports import Entropy, Files
+from garage_lite.core.text.message import said
 
 SEED_BYTES: Final = 32
 SECRET_KEY_BYTES: Final = 64
@@ -54,7 +55,9 @@ def load_or_create_node_key(files: Files, metadata_dir: str, entropy: Entropy) -
         if read_whole(files, f"{metadata_dir}/{PUBLIC_NAME}", _READ_BYTES) != key.node:
             replace_whole(files, metadata_dir, PUBLIC_NAME, key.node)
     except OSError as error:
-        raise DataDirError(f"can't save the node's key in {metadata_dir}: {error}") from error
+        raise DataDirError(
+            said(t"can't save the node's key in {metadata_dir}: {error:message}")
+        ) from error
     return key
 
 
@@ -69,8 +72,11 @@ def load_node_key(files: Files, metadata_dir: str) -> NodeKey | None:
     key = key_from_seed(secret[:SEED_BYTES]) if len(secret) == SECRET_KEY_BYTES else None
     if key is None or key.secret != secret:
         raise DataDirError(
-            f"{metadata_dir}/{SECRET_NAME} is damaged: it is not a key pair of {SECRET_KEY_BYTES} "
-            "bytes. Restore it from a backup; without it, this node gets a new identity"
+            said(
+                t"{metadata_dir}/{SECRET_NAME} is damaged: it is not a key pair of"
+                t" {SECRET_KEY_BYTES} bytes. Restore it from a backup; without it, this node gets"
+                t" a new identity"
+            )
         )
     return key
 
@@ -93,9 +99,11 @@ def restore_node_key(files: Files, metadata_dir: str, secret: bytes) -> NodeKey:
     try:
         make_directory_durably(files, metadata_dir)
         if load_node_key(files, metadata_dir) not in (None, key):
-            raise DataDirError(f"{metadata_dir} already holds the key of another node")
+            raise DataDirError(said(t"{metadata_dir} already holds the key of another node"))
         replace_whole(files, metadata_dir, SECRET_NAME, key.secret)
         replace_whole(files, metadata_dir, PUBLIC_NAME, key.node)
     except OSError as error:
-        raise DataDirError(f"can't save the node's key in {metadata_dir}: {error}") from error
+        raise DataDirError(
+            said(t"can't save the node's key in {metadata_dir}: {error:message}")
+        ) from error
     return key

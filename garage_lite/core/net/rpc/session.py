@@ -31,7 +31,7 @@ from garage_lite.core.net.rpc.listener import Listener, OtherNetworks
 from garage_lite.core.net.rpc.rate_limit import STREAMED_BYTES_MAX, UplinkLimiter
 from garage_lite.core.net.rpc.transport import Link, Unreachable, connect
 from garage_lite.core.ports import Buffer, Entropy
-from garage_lite.core.text.coded import codes_in
+from garage_lite.core.text.message import said, templates_in
 from garage_lite.core.tracing import current_span_context
 from garage_lite.core.wire.address import Address, Peer
 from garage_lite.core.wire.frames import WireDamaged
@@ -298,7 +298,7 @@ class Session:
                     while self._is_saturated():
                         await self._wait_for_change()
             except TimeoutError as error:
-                raise CallTimedOut(f"no room for {endpoint} within {timeout:g} s") from error
+                raise CallTimedOut(said(t"no room for {endpoint} within {timeout:g} s")) from error
         response: asyncio.Future[RpcReply] = self._loop.create_future()
         call_id = self._open_call(CallState(window, response, deadline))
         try:
@@ -313,7 +313,7 @@ class Session:
             reply = await response
         except DeadlineExceeded as error:
             self._end(call_id, cancel=True)
-            raise CallTimedOut(f"no answer to {endpoint} within {timeout:g} s") from error
+            raise CallTimedOut(said(t"no answer to {endpoint} within {timeout:g} s")) from error
         except BaseException as error:
             self._end(call_id, cancel=isinstance(error, asyncio.CancelledError))
             raise
@@ -419,7 +419,8 @@ class Session:
         for call_id, call in list(self._calls.items()):
             # Each call gets its own error, whose traceback will keep the caller's frames and their
             # data alive.
-            lost = LinkLost(f"the connection to the node was lost{f': {error}' if error else ''}")
+            text = "the connection to the node was lost"
+            lost = LinkLost(said(t"{text:message}: {error:message}") if error else text)
             if call.answer is not None and not call.answer.done():
                 call.answer.set_exception(lost)
             self._end(call_id, error=lost)
@@ -557,14 +558,14 @@ def operations_handler(
 ) -> Handler:
     """Return a handler that dispatches [name, parameters] to the named Admin API operation.
 
-    A third element may ask for the codes of the result's messages.
+    A third element may ask for the templates of the result's messages.
     """
 
     async def handle(request: RpcRequest) -> Any:
         match request.payload:
             case [str() as name, parameters, {"codes": True}] if name in operations:
                 result = await operations[name](parameters)
-                return {"result": result, "codes": codes_in(result)}
+                return {"result": result, "codes": templates_in(result)}
             case [str() as name, parameters, *_] if name in operations:
                 return await operations[name](parameters)
             case [str() as name, _, *_]:
@@ -668,7 +669,7 @@ class RpcClient:
     def session(self) -> Session:
         """The session, for calls with streams. Raises Unreachable before `connect`."""
         if self._session is None:
-            raise Unreachable(f"not connected to {self._peer.address}")
+            raise Unreachable(said(t"not connected to {self._peer.address}"))
         return self._session
 
     async def close(self) -> None:

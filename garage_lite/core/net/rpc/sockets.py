@@ -19,6 +19,7 @@ from garage_lite.core import optional
 from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.errors import StartupError
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.address import Address, UnixAddress
 
 LISTEN_BACKLOG: Final = 256
@@ -52,7 +53,9 @@ def listening_socket(address: Address) -> socket.socket:
                 raise
             return _bind_tcp("0.0.0.0", address.port)
     except OSError as error:
-        raise StartupError(f"can't listen on {address}: {describe_socket_error(error)}") from error
+        raise StartupError(
+            said(t"can't listen on {address}: {describe_socket_error(error):message}")
+        ) from error
 
 
 def _bind_tcp(host: str, port: int) -> socket.socket:

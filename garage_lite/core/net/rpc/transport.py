@@ -22,7 +22,7 @@ from garage_lite.core.net.rpc.identity import NodeKey
 from garage_lite.core.net.rpc.sockets import describe_socket_error, keep_alive
 from garage_lite.core.ports import Buffer, Entropy
 from garage_lite.core.tasks import wait_for_event
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.wire.address import Address, Peer, UnixAddress
 from garage_lite.core.wire.cipher import ciphers
 from garage_lite.core.wire.frames import (
@@ -507,27 +507,37 @@ def _failure_of(link: Link, peer: Peer) -> Unreachable:
     """Return why a dialled link has closed, judging by how far its handshake got."""
     address, node = peer.address, peer.node.hex()[:16]
     if isinstance(link.error, OtherVersion):
-        return OtherVersion(f"{address}: {link.error.message}")
+        return OtherVersion(said(t"{address}: {link.error.message:message}"))
     if isinstance(link.error, WireDamaged | Unreachable):
-        return Unreachable(f"{address}: {link.error.message}")
+        return Unreachable(said(t"{address}: {link.error.message:message}"))
     if link.peer:
         return _closed_early(address)
     has_answered = isinstance(link.error, HandshakeFailed) or link.peer_has_network_key
     if has_answered:  # A node with another secret sends nothing.
-        text = "{address} refused this connection: it is not the node {node}"
-        return HandshakeRefused(coded("rpc.other_node", text, address=str(address), node=node))
+        return HandshakeRefused(
+            coded(
+                "rpc.other_node",
+                t"{str(address)} refused this connection: it is not the node {node}",
+                names="address node",
+            )
+        )
     return HandshakeRefused(
-        f"{address} refused this connection: its rpc_secret is different, or it is not the node "
-        f"{node}"
+        said(
+            t"{address} refused this connection: its rpc_secret is different, or it is not the"
+            t" node {node}"
+        )
     )
 
 
 def _closed_early(address: Address) -> Unreachable:
-    text = (
-        "{address} closed the connection. The node may be stopping, or the port may be forwarded"
-        " to a node that is not running"
+    return Unreachable(
+        coded(
+            "rpc.closed_early",
+            t"{str(address)} closed the connection. The node may be stopping, or the port may be"
+            t" forwarded to a node that is not running",
+            names="address",
+        )
     )
-    return Unreachable(coded("rpc.closed_early", text, address=str(address)))
 
 
 async def _awaits_handshake(address: Address, seconds: float, bind_host: str | None) -> bool:
@@ -565,8 +575,8 @@ async def _open(address: Address, make: Callable[[], Link], bind_host: str | Non
             place = (address.host, address.port)
             return (await loop.create_connection(make, *place, local_addr=local))[1]
     except TimeoutError as error:
-        raise Unreachable(f"can't reach the node at {address}: no answer") from error
+        raise Unreachable(said(t"can't reach the node at {address}: no answer")) from error
     except OSError as error:
         raise Unreachable(
-            f"can't reach the node at {address}: {describe_socket_error(error)}"
+            said(t"can't reach the node at {address}: {describe_socket_error(error):message}")
         ) from error

@@ -14,7 +14,7 @@ from garage_lite.core.model.moving_grants import without_orphaned_moves
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.store.catalog.bucket_rows import bucket_or_none, bucket_update
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 _decoded = lru_cache(maxsize=8)(Account.decode)
 
@@ -62,8 +62,8 @@ def creation_by(
         raise InvalidArgument(
             coded(
                 "account.too_many_buckets",
-                "An account can create {n} buckets. Delete one first.",
-                n=ACCOUNT_BUCKETS_MAX,
+                t"An account can create {ACCOUNT_BUCKETS_MAX} buckets. Delete one first.",
+                names="n",
             )
         )
     created = account.created_buckets.set(bucket.id.hex(), True, stamp)

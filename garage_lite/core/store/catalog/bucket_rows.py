@@ -17,7 +17,7 @@ from garage_lite.core.model.buckets import Alias, Bucket, Permission
 from garage_lite.core.model.host_names import Claim
 from garage_lite.core.model.rowkeys import Table, catalog_row
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 
 def stored_bucket(view: View, bucket_id: BucketId) -> Bucket:
@@ -105,10 +105,9 @@ def require_own_rights(key: AccessKey) -> None:
         raise NotAllowedHere(
             coded(
                 "key.of_account",
-                "The key {key} has the rights of the account {name}. Give the access to that"
-                " account instead.",
-                key=key.id,
-                name=row_name(key.account),
+                t"The key {key.id} has the rights of the account {row_name(key.account)}. Give the"
+                t" access to that account instead.",
+                names="key name",
             )
         )
 

@@ -12,7 +12,7 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument, InvalidName
 from garage_lite.core.model.ordering import folded
 from garage_lite.core.ports import Entropy
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.text.placeholders import is_placeholder
 
 _BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]", re.ASCII)
@@ -33,7 +33,7 @@ def check_bucket_name(name: str, *, allow_punycode: bool = False, imported: bool
     """
     fault = _bucket_name_violation(name, allow_punycode, imported)
     if fault:
-        raise InvalidName(f"The specified bucket name is not valid: {fault}.")
+        raise InvalidName(said(t"The specified bucket name is not valid: {fault:message}."))
 
 
 def _bucket_name_violation(name: str, allow_punycode: bool, imported: bool) -> str | None:
@@ -49,7 +49,7 @@ def _bucket_name_violation(name: str, allow_punycode: bool, imported: bool) -> s
     if _IPV4.fullmatch(name) and not (imported and max(map(int, name.split("."))) > 255):
         return "it must not look like an IP address"
     if name.startswith(_PUNYCODE) and not allow_punycode:
-        return f"names starting with {_PUNYCODE} are reserved"
+        return said(t"names starting with {_PUNYCODE} are reserved")
     if not imported and name.endswith(_RESERVED_SUFFIXES):
         return "its suffix is reserved by S3"
     return None

@@ -41,6 +41,7 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.store.catalog.bucket_rows import bucket_update, stored_bucket
 from garage_lite.core.store.catalog.transactions import write_edit
 from garage_lite.core.table.schema import Update, View
+from garage_lite.core.text.message import joined, said
 
 
 async def set_versioning(
@@ -144,23 +145,31 @@ async def _has_null_version(tables: TableCoordinator, bucket: BucketId) -> bool:
 
 
 def _names(failures: Failures) -> str:
-    return "; ".join(
-        f"node {node.hex()[:16]} ({reason})" for node, reason in sorted(failures.items())
+    return joined(
+        (
+            said(t"node {node.hex()[:16]} ({reason:message})")
+            for node, reason in sorted(failures.items())
+        ),
+        "; ",
     )
 
 
 def _lock_refusal(outcome: str, failures: Failures) -> Unavailable:
     return Unavailable(
-        f"{outcome}: an interrupted deletion on {_names(failures)} could still remove a locked"
-        " version. That node must connect and catch up, or its removal from the layout must be"
-        " complete. Then enable Object Lock again."
+        said(
+            t"{outcome:message}: an interrupted deletion on {_names(failures):message} could still"
+            t" remove a locked version. That node must connect and catch up, or its removal from"
+            t" the layout must be complete. Then enable Object Lock again."
+        )
     )
 
 
 def _refusal(outcome: str, failures: Failures) -> Unavailable:
     nodes = _names(failures)
     return Unavailable(
-        f"{outcome}: an interrupted write on {nodes} could still replace an existing object."
-        " That node must connect and catch up, or its removal from the layout must be complete."
-        " Then enable versioning again."
+        said(
+            t"{outcome:message}: an interrupted write on {nodes:message} could still replace an"
+            t" existing object. That node must connect and catch up, or its removal from the"
+            t" layout must be complete. Then enable versioning again."
+        )
     )

@@ -19,7 +19,7 @@ from garage_lite.core.errors import InvalidArgument, Unavailable
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.normalize import composed, trim
 
 PAGE_ENTRIES: Final = 50
@@ -255,8 +255,8 @@ def _closest_match(name: str, candidates: Iterable[str]) -> str | None:
         raise InvalidArgument(
             coded(
                 "folder.ambiguous",
-                "Several folders look like {name}. Choose one from the list, or rename one.",
-                name=trim(name),
+                t"Several folders look like {trim(name)}. Choose one from the list, or rename one.",
+                names="name",
             )
         )
     return next(iter(closest), None)
@@ -268,8 +268,8 @@ def checked_text(path: str) -> str:
         raise InvalidArgument(
             coded(
                 "folder.invalid",
-                "A folder's path must be valid text of at most {n} bytes.",
-                n=KEY_BYTES_MAX,
+                t"A folder's path must be valid text of at most {KEY_BYTES_MAX} bytes.",
+                names="n",
             )
         )
     return path

@@ -29,7 +29,7 @@ from garage_lite.core.store.restore_checks import LINK_WARNING, RestoreWarning
 from garage_lite.core.store.restore_plan import Wanted
 from garage_lite.core.store.share_links import bucket_links, folder_links_since
 from garage_lite.core.store.timeline import NEVER_MS, all_paths
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 _UNSHARED_KEY: Final = b"\0"
 """Whoever may read a file with this name has access to the whole bucket."""

@@ -42,7 +42,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Client, Kind, Principal
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.share_links import LINK_ACTIONS, LinkKind, ShareLink
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 lazy from garage_lite.core.model.access.identity import Identity
 
 _OF_CLIENT: Final = {

@@ -19,6 +19,7 @@ from garage_lite.core.errors import ClusterKeyUnavailable
 from garage_lite.core.limits import CLUSTER_KEYS_HELD_MAX
 from garage_lite.core.ports import Files
 from garage_lite.core.store.keyring.keys import ClusterKeys, id_of
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import decode_text, plain
 
 _TITLE: Final = b"garage-lite cluster keys 1"
@@ -39,7 +40,10 @@ def read_key_file(files: Files, path: str) -> KeyFile:
     try:
         content = read_whole(files, path, _FILE_BYTES_MAX + 1)
     except OSError as error:
-        return KeyFile(ClusterKeys(), f"The cluster key file {path} can't be read: {_why(error)}.")
+        return KeyFile(
+            ClusterKeys(),
+            said(t"The cluster key file {path} can't be read: {_why(error):message}."),
+        )
     if content is None:
         return KeyFile(ClusterKeys())
     return decode_key_file(content, path)
@@ -59,7 +63,7 @@ def decode_key_file(content: bytes, path: str) -> KeyFile:
         return KeyFile(ClusterKeys(secrets))
     # After damage to its first bytes, the file can look like UTF-16.
     secrets += filter(None, map(_parse_line, content.splitlines()))
-    return KeyFile(ClusterKeys(secrets), f"The cluster key file {path} is damaged.")
+    return KeyFile(ClusterKeys(secrets), said(t"The cluster key file {path} is damaged."))
 
 
 def add_to_key_file(files: Files, path: str, secrets: Iterable[bytes]) -> None:
@@ -76,7 +80,7 @@ def add_to_key_file(files: Files, path: str, secrets: Iterable[bytes]) -> None:
         return
     if len(keys.ids()) > CLUSTER_KEYS_HELD_MAX:
         raise ClusterKeyUnavailable(
-            f"The cluster key file {path} can't hold more than {CLUSTER_KEYS_HELD_MAX} keys."
+            said(t"The cluster key file {path} can't hold more than {CLUSTER_KEYS_HELD_MAX} keys.")
         )
     directory, _, name = path.rpartition("/")
     try:
@@ -84,7 +88,7 @@ def add_to_key_file(files: Files, path: str, secrets: Iterable[bytes]) -> None:
         replace_whole(files, directory or "/", name, encode_key_file(keys))
     except OSError as error:
         raise ClusterKeyUnavailable(
-            f"The cluster key file {path} can't be written: {_why(error)}."
+            said(t"The cluster key file {path} can't be written: {_why(error):message}.")
         ) from error
 
 

@@ -20,6 +20,7 @@ from nacl.bindings import (
 from nacl.exceptions import CryptoError
 
 from garage_lite.core.errors import ClusterKeyUnavailable, StorageFailed
+from garage_lite.core.text.message import said
 
 KEY_BYTES: Final = 32
 NONCE_BYTES: Final = 24
@@ -82,8 +83,10 @@ class ClusterKeys:
         key_id = wrapping_id(wrapped)
         if key_id not in self._secrets:
             raise ClusterKeyUnavailable(
-                f"The object is encrypted with cluster key {key_id}, which this node does not have."
-                " Start a node that has it, or run `garage-lite cluster-key import`."
+                said(
+                    t"The object is encrypted with cluster key {key_id}, which this node does not"
+                    t" have. Start a node that has it, or run `garage-lite cluster-key import`."
+                )
             )
         header, rest = wrapped[:_HEADER_BYTES], wrapped[_HEADER_BYTES:]
         try:

@@ -37,6 +37,7 @@ from garage_lite.core.model.objects import (
 )
 from garage_lite.core.model.rowkeys import KEY_END, VersionTimestamp, object_row, timestamp_of
 from garage_lite.core.store.listing.key_range import KeyRange, first_at, past_stem
+from garage_lite.core.text.message import said
 
 _TAGS: Final = frozenset((TAG, TAG_WITH_ATTRIBUTES))
 _REMOVED: Final = 2
@@ -185,9 +186,11 @@ class ObjectPageBuilder:
                     value
                 )
             except (ValueError, TypeError) as error:
-                raise StorageFailed(f"an object's row can't be read: {error}") from error
+                raise StorageFailed(
+                    said(t"an object's row can't be read: {error:message}")
+                ) from error
             if tag not in _TAGS:
-                raise StorageFailed(f"an object's row has a format of a newer version: {tag}")
+                raise StorageFailed(said(t"an object's row has a format of a newer version: {tag}"))
             is_special = flags & _REMOVED or kind == _DELETE_MARKER or stem == self._undecided
             if is_special and not self._admit(stem, key, value):
                 self.dead_rows += 1

@@ -26,7 +26,7 @@ from garage_lite.core.model.system_files import is_clearly_temporary
 from garage_lite.core.store.listing.pages import VersionEntry, version_entry
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.tasks import map_bounded
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 LAST_CONTENT: Final = coded(
     "bin.last_content",

@@ -29,7 +29,7 @@ from garage_lite.core.store.restore_plan import (
     would_go_to_bin,
 )
 from garage_lite.core.store.versions.rename_copy import turn
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 _NUMBERS: Final = re.compile(rb" \(\d+\)")
 _NO_NAME: Final = coded(

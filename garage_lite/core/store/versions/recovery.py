@@ -27,7 +27,7 @@ from garage_lite.core.store.restore_checks import check_versioning
 from garage_lite.core.store.restore_plan import restored_acl
 from garage_lite.core.store.timeline import ORIGIN, ORIGINAL_SINCE, RESTORED_FROM, Origin
 from garage_lite.core.store.versions.scan import START, page_after
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 
 QUOTA_FACTOR: Final = 2
 """Damage may have filled a quota, and undoing it adds at most as much again."""
@@ -42,8 +42,10 @@ def check_copyable(source: ObjectVersion) -> None:
     """Raise NotAllowedHere if the node lacks the key with which to read a version."""
     if source.meta.needs_customer_key:
         raise NotAllowedHere(
-            f"Version {source.version_id} is encrypted with a customer key (SSE-C)."
-            " Copy it with an S3 client that has the key."
+            said(
+                t"Version {source.version_id} is encrypted with a customer key (SSE-C). Copy it"
+                t" with an S3 client that has the key."
+            )
         )
 
 

@@ -10,7 +10,7 @@ import re
 from ipaddress import ip_address
 from typing import Final
 
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.discovery.port_mapping import RouterRefused
 from garage_lite.core.wire.discovery.reachability import is_public
 
@@ -92,6 +92,6 @@ def refusal(code: int | None) -> RouterRefused:
         text = coded("router.upnp_failed", "The router's UPnP service gives no usable answer.")
     else:
         text = coded(
-            "router.upnp_error", "The router does not open the port: UPnP error {n}.", n=code
+            "router.upnp_error", t"The router does not open the port: UPnP error {code}.", names="n"
         )
     return RouterRefused(text)

@@ -28,6 +28,7 @@ import msgpack
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import compact, without_mail_quoting
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
@@ -176,7 +177,7 @@ def _decode_exact(code: str) -> Invitation:
     try:
         return _read(msgpack.unpackb(body, raw=False))
     except (ValueError, TypeError, msgpack.UnpackException, WireDamaged) as error:
-        raise InvalidArgument(f"The invitation can't be read: {error}") from error
+        raise InvalidArgument(said(t"The invitation can't be read: {error:message}")) from error
 
 
 def _checked_body(digits: str) -> bytes:
@@ -230,7 +231,9 @@ def _from_base32(text: str) -> bytes:
     number = 0
     for letter in text:
         if letter not in _DIGIT_VALUES:
-            raise InvalidArgument(f"The invitation contains the invalid character {letter!r}.")
+            raise InvalidArgument(
+                said(t"The invitation contains the invalid character {letter!r}.")
+            )
         number = number << 5 | _DIGIT_VALUES[letter]
     length = len(text) * 5 // 8
     if (length * 8 + 4) // 5 != len(text) or number >> 8 * length:

@@ -34,7 +34,7 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BACKUP_RANGE_BYTES
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import wait_for_event, yielding
-from garage_lite.core.text.coded import coded, with_code
+from garage_lite.core.text.message import coded, said, with_code
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.presence import is_lost, marked_batches
 from garage_lite.core.workers.block.resync import ResyncQueue
@@ -162,7 +162,7 @@ class BackupRepair:
         if status.done:
             address, count = self._last_address, format_count(status.done, "lost block")
             log.warning("Recovered %s from the backup in %s.", count, address)
-            text = f"backup: {address}"
+            text = said(t"backup: {address}")
             self._note_recovery(with_code(text, "recovery.from_backup", address=address))
         status.is_pending, status.obstacle, status.done, status.total = False, None, 0, 0
         self._searched.clear()
@@ -175,8 +175,12 @@ class BackupRepair:
         sources, silent = await self._backups.sources(self._layout.history.current.roles)
         obstacle: str | None = None
         if silent:
-            text = "Node {node} is not connected. It may have the blocks, or a backup of them."
-            obstacle = coded("repair.node_down", text, node=silent[0].hex()[:16])
+            obstacle = coded(
+                "repair.node_down",
+                t"Node {silent[0].hex()[:16]} is not connected. It may have the blocks, or a"
+                t" backup of them.",
+                names="node",
+            )
         for source in [each for each in sources if each not in searched]:
             if not await self._count_missing(mark, most=1):
                 return None
@@ -189,9 +193,12 @@ class BackupRepair:
                 obstacle = error.message
                 break
             except GarageLiteError as error:
-                text = "The backup in {address} can't be read: {reason}"
                 address = source.address
-                obstacle = coded("repair.unreadable", text, address=address, reason=error.message)
+                obstacle = coded(
+                    "repair.unreadable",
+                    t"The backup in {address} can't be read: {error.message:message}",
+                    names="address reason",
+                )
         if not (is_first and (sources or silent)):
             return obstacle
         left = await self._count_missing(mark, settles=obstacle is None)
@@ -268,8 +275,13 @@ class BackupRepair:
                     await store.files.check_room(size or BACKUP_RANGE_BYTES)
                     durable = await write.add(blocks, verify=source.node != self._layout.node)
             except NodeError as error:
-                text = "The restored data can't be stored: {reason}"
-                failure = _NotStored(coded("repair.not_stored", text, reason=error.message))
+                failure = _NotStored(
+                    coded(
+                        "repair.not_stored",
+                        t"The restored data can't be stored: {error.message:message}",
+                        names="reason",
+                    )
+                )
                 raise failure from error
             status.restored += durable
             if durable and is_job:

@@ -37,6 +37,7 @@ from garage_lite.core.net.rpc.peers import Cluster
 from garage_lite.core.net.rpc.session import extend_deadline
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel, in_background
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.wire.mux import WINDOW_BYTES
 from garage_lite.core.wire.send_queue import BACKGROUND
@@ -103,7 +104,7 @@ class BulkFetch:
             "Bulk block fetch",
             lambda: self._run(missing),
             self._finish,
-            progress=lambda: f"{format_count(self._fetched, 'block')} fetched",
+            progress=lambda: said(t"{format_count(self._fetched, 'block')} fetched"),
         )
 
     async def _run(self, missing: BlockHash) -> None:

@@ -34,6 +34,7 @@ from garage_lite.core.ids import PARTITIONS, BlockHash
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.rebalance import walk_packs
 from garage_lite.core.workers.block.resync import ResyncQueue
@@ -144,9 +145,10 @@ class BlockMoveWorker:
 
     def progress(self) -> WorkerProgress:
         left = self._changed().bit_count()
-        line = f"{format_count(self.queued, 'block')} queued since the start"
+        line = said(t"{format_count(self.queued, 'block')} queued since the start")
         return WorkerProgress(
-            progress=f"{format_count(left, 'partition')} left" if left else None, freeform=(line,)
+            progress=said(t"{format_count(left, 'partition')} left") if left else None,
+            freeform=(line,),
         )
 
     async def walk_others_partitions(self) -> None:

@@ -57,6 +57,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded, wait_for_event
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.repair import quorums_intersect
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 
@@ -133,7 +134,7 @@ class RefCheckWorker:
         self._wake.clear()
 
     def progress(self) -> WorkerProgress:
-        lines = (f"{self._checked} checked since the start, {self._orphans} orphaned",)
+        lines = (said(t"{self._checked} checked since the start, {self._orphans} orphaned"),)
         return WorkerProgress(freeform=lines)
 
     def _notes_before(self, end: bytes) -> list[tuple[bytes, bytes]]:

@@ -18,6 +18,7 @@ from garage_lite.core.errors import DamagedRow, DiskFull, NodeError
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import MIB
 from garage_lite.core.table.schema import Change, Update
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -183,7 +184,7 @@ class PackWorker:
 
     def progress(self) -> WorkerProgress:
         blocks = self._blocks
-        lines = [f"{blocks.compaction.moved_bytes // MIB} MiB moved by compaction"]
+        lines = [said(t"{blocks.compaction.moved_bytes // MIB} MiB moved by compaction")]
         if blocks.compaction.is_in_doubt():
             lines.append("compaction is paused while metadata may be lost")
         lines += [
@@ -197,10 +198,14 @@ class PackWorker:
             if each.format_obstacle is not None and not (each.read_only or each.is_leaving)
         ]
         if blocks.rescan.waiting:
-            lines.append(f"{format_count(len(blocks.rescan.waiting), 'pack file')} left to index")
+            lines.append(
+                said(t"{format_count(len(blocks.rescan.waiting), 'pack file')} left to index")
+            )
         if blocks.rescan.unreadable:
             lines.append(
-                f"{format_count(len(blocks.rescan.unreadable), 'pack file')} could not be read "
-                "completely"
+                said(
+                    t"{format_count(len(blocks.rescan.unreadable), 'pack file')} could not be read"
+                    t" completely"
+                )
             )
         return WorkerProgress(freeform=lines)

@@ -48,6 +48,7 @@ from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.block_lists import Pending, PendingState
 from garage_lite.core.model.objects import is_thumbnail
 from garage_lite.core.model.rowkeys import after_prefix, block_of, block_refs_prefix, pending_row
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import (
@@ -276,7 +277,9 @@ class PresenceCheck:
         share = int.from_bytes((self._last or b"")[:2]) / 65_536
         return WorkerProgress(
             progress=f"{share:.2%}" if self._walks and not self.is_done else None,
-            freeform=[f"{format_count(self.checked, 'block')} checked, {self.missing} missing"],
+            freeform=[
+                said(t"{format_count(self.checked, 'block')} checked, {self.missing} missing")
+            ],
         )
 
 

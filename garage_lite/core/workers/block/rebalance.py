@@ -17,6 +17,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.disk.block.blocking_io import BlockCopy, UnreadableFolder
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.text.message import joined, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -106,8 +107,8 @@ class RebalanceWorker:
     @property
     def _counts(self) -> list[str]:
         run = self.run
-        lines = [f"{format_count(run.moved, 'block')} moved, {run.stayed} not moved"]
-        return lines + [f"read_only directories emptied: {run.emptied}"] * bool(run.emptied)
+        lines = [said(t"{format_count(run.moved, 'block')} moved, {run.stayed} not moved")]
+        return lines + [said(t"read_only directories emptied: {run.emptied}")] * bool(run.emptied)
 
     async def wait(self) -> None:
         return
@@ -116,7 +117,7 @@ class RebalanceWorker:
         return WorkerProgress(
             tranquility=self._variables[SCRUB_TRANQUILITY],
             freeform=self._counts,
-            failure="; ".join(self.run.failures) or None,
+            failure=joined(self.run.failures, "; ") or None,
         )
 
 
@@ -173,7 +174,9 @@ class BlockRepairWorker:
         try:
             return self._store.entry(block)
         except Exception as error:
-            self._failure = f"not all blocks were queued: {error}"  # the walk goes on without it
+            self._failure = said(
+                t"not all blocks were queued: {error:message}"
+            )  # the walk goes on without it
             raise
 
     async def _all_blocks(self) -> AsyncIterator[BlockHash]:
@@ -184,7 +187,7 @@ class BlockRepairWorker:
             async for copy in walk(self._store):
                 yield copy.name.block
         except Exception as error:
-            self._failure = f"not all blocks were found: {error}"
+            self._failure = said(t"not all blocks were found: {error:message}")
             raise
 
     async def wait(self) -> None:
@@ -193,6 +196,6 @@ class BlockRepairWorker:
     def progress(self) -> WorkerProgress:
         return WorkerProgress(
             progress="incomplete" if self._failure else None,
-            freeform=[f"{format_count(self.queued, 'block')} queued"],
+            freeform=[said(t"{format_count(self.queued, 'block')} queued")],
             failure=self._failure,
         )

@@ -32,6 +32,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import Table, after_prefix, local_row
 from garage_lite.core.tasks import map_bounded
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.resync import ResyncEntryChanged
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
@@ -191,7 +192,7 @@ class ReclaimWorker:
 
     def progress(self) -> WorkerProgress:
         return WorkerProgress(
-            freeform=(f"{format_count(self._deleted_count, 'block')} deleted early",)
+            freeform=(said(t"{format_count(self._deleted_count, 'block')} deleted early"),)
         )
 
 

@@ -19,6 +19,7 @@ from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.lsm.loop_reads import RowScan
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.model.rowkeys import BLOCK_HASH, Table
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.rebalance import walk
 from garage_lite.core.workers.block.resync import ResyncQueue
@@ -139,4 +140,4 @@ class ClearResyncQueue:
         return
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{format_count(self.cleared, 'row')} cleared",))
+        return WorkerProgress(freeform=(said(t"{format_count(self.cleared, 'row')} cleared"),))

@@ -77,6 +77,7 @@ from garage_lite.core.model.rowkeys import (
 )
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded, wait_for_event
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.block.fetch_gate import FetchGate
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
 from garage_lite.core.workers.runtime.variables import (
@@ -522,7 +523,7 @@ class ResyncQueue:
         store = self.store
         was_here = store.is_marked_lost(block) or store.files.index.location(block) is not None
         if self.is_nowhere is not None and await self.is_nowhere(block, was_here):
-            raise BlockMissing(f"no node has block {block.hex()}")
+            raise BlockMissing(said(t"no node has block {block.hex()}"))
 
     async def _keep(self, block: BlockHash, stored: StoredBlock) -> None:
         affinity = self.store.affinity_of(block)
@@ -660,7 +661,7 @@ class ResyncWorker:
     """One of up to eight resync workers. Those numbered above `resync-worker-count` stay idle."""
 
     def __init__(self, queue: ResyncQueue, number: int, variables: LiveVariables) -> None:
-        self.name = f"Block resync worker #{number}"
+        self.name = said(t"Block resync worker #{number}")
         self._queue = queue
         self._number = number
         self._variables = variables
@@ -689,7 +690,7 @@ class ResyncWorker:
             tranquility=self._variables[RESYNC_TRANQUILITY],
             queue_length=self._queue.length,
             persistent_errors=self._queue.persistent_errors,
-            freeform=(f"fetches are paused: {reason}",)
+            freeform=(said(t"fetches are paused: {reason:message}"),)
             if reason
             else _time_left(self._queue.seconds_left),
         )
@@ -700,4 +701,4 @@ def _time_left(seconds: int | None) -> tuple[str, ...]:
         return ()
     minutes = -(-seconds // 60)
     text = f"{minutes} min" if minutes < 120 else f"{-(-minutes // 60)} h"
-    return (f"about {text} left at the current rate",)
+    return (said(t"about {text} left at the current rate"),)

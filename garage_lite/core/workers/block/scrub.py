@@ -56,6 +56,7 @@ from garage_lite.core.health.disks import UNAVAILABLE, DiskEvent, DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.ports import Entropy
 from garage_lite.core.tasks import wait_for_event
+from garage_lite.core.text.message import joined, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
@@ -127,7 +128,7 @@ class ScrubWorker:
         state = self.state.after(command, *self._now_random())
         if state is None:
             raise NotAllowedHere(
-                f"scrub can't {command} while it is {self.state.phase.name.lower()}"
+                said(t"scrub can't {command} while it is {self.state.phase.name.lower()}")
             )
         if state is self.state:
             return
@@ -187,7 +188,7 @@ class ScrubWorker:
 
     def progress(self) -> WorkerProgress:
         state = self.state
-        lines = [f"{format_count(state.corruptions, 'corrupted block')} found so far"]
+        lines = [said(t"{format_count(state.corruptions, 'corrupted block')} found so far")]
         lines += self._gaps.describe()
         progress = None
         if state.phase is not ScrubPhase.WAITING:
@@ -203,7 +204,7 @@ class ScrubWorker:
 
     def _undone(self) -> str | None:
         if self.state.phase is ScrubPhase.WAITING:
-            return "; ".join(self._gaps.describe()) or None
+            return joined(self._gaps.describe(), "; ") or None
         return "the scrub is paused" if self.state.phase is ScrubPhase.PAUSED else None
 
     def _count_unreadable(self) -> None:

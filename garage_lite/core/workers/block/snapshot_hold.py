@@ -16,6 +16,7 @@ from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.table.node_state import NodeState
 from garage_lite.core.errors import NodeError
 from garage_lite.core.limits import MIB
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import (
     DONE,
     IDLE,
@@ -112,4 +113,4 @@ class SnapshotHold:
         if self._lease is None:
             return WorkerProgress()
         hours = max(0, self._until_us - self._store.clock.monotonic_us()) / _HOUR_US
-        return WorkerProgress(freeform=(f"no block is deleted for another {hours:.1f} h",))
+        return WorkerProgress(freeform=(said(t"no block is deleted for another {hours:.1f} h"),))

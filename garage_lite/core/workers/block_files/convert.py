@@ -23,6 +23,7 @@ from garage_lite.core.disk.pack.compaction import STEP_BYTES
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.disk.pack.writes import is_good
 from garage_lite.core.ids import BlockHash
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.runner import (
     DONE,
@@ -182,7 +183,7 @@ class ConversionWorker:
         await asyncio.sleep(POLL_SECONDS)
 
     def progress(self) -> WorkerProgress:
-        lines = [f"{format_count(self._converted, 'block file')} moved into packs"]
+        lines = [said(t"{format_count(self._converted, 'block file')} moved into packs")]
         if waiting := [each for each in self._left if not (_can_change(each) or each.is_emptied)]:
             lines.append(f"waiting until {waiting[0].path} can be changed")
         tranquility = self._variables[SCRUB_TRANQUILITY]

@@ -39,7 +39,7 @@ from garage_lite.core.store.files.following_rules import UNPLANNED, Fate, Follow
 from garage_lite.core.store.files.principal import Kind as PrincipalKind
 from garage_lite.core.store.files.selection import Item, parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.folders.claims import Claims
 from garage_lite.core.workers.folders.notes import Notes
@@ -397,7 +397,11 @@ class Run:
             await self.job.save()
         except OSError as error:
             raise DiskUnavailable(
-                coded("folder_job.unsaved", "The job's state can't be saved: {why}", why=str(error))
+                coded(
+                    "folder_job.unsaved",
+                    t"The job's state can't be saved: {error:message}",
+                    names="why",
+                )
             ) from error
 
     async def _has_confirmed_files(self) -> bool:

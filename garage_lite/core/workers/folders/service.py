@@ -20,7 +20,7 @@ from typing import Final
 
 from garage_lite.core.errors import OperationAborted, TooBusy, Unavailable
 from garage_lite.core.model.confirmation import Moment
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.folders.claims import Claims
 from garage_lite.core.workers.folders.places import Places
 from garage_lite.core.workers.folders.record import Kind, Record, Request, Stop

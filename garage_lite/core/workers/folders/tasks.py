@@ -38,7 +38,7 @@ from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.store.versions.deleted import DeletedObject, DeletedPosition
 from garage_lite.core.table.version_history import TOP, decode_versions
 from garage_lite.core.tasks import TimeSlice
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.folders.record import Cost, Kind, Position, Record
 from garage_lite.core.workers.folders.rules import Failure
 

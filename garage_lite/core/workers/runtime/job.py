@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.tasks import in_background
+from garage_lite.core.text.message import said
 
 log = logging.getLogger(__name__)
 
@@ -120,7 +121,7 @@ class Job:
             if not isinstance(error, (GarageLiteError, *self.expected)):
                 log.exception("%s failed", self.name)
                 kind = type(error).__name__
-                message = f"An internal error occurred ({kind}). See the node's log."
+                message = said(t"An internal error occurred ({kind}). See the node's log.")
         self.failure = "It was canceled." if state is JobState.CANCELED else message or self.failure
         await self._recording(self.finish(state, message))
 

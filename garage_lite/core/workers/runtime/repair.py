@@ -21,6 +21,7 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.layout.lookup import Lookup
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Change
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import (
     BUSY,
     DONE,
@@ -111,10 +112,14 @@ class RepairWorker:
 
     def progress(self) -> WorkerProgress:
         _, scanned, fixed = self._numbers()
-        lines = [f"{len(self._suspects)} waiting to be checked again"] if self._suspects else []
+        lines = (
+            [said(t"{len(self._suspects)} waiting to be checked again")] if self._suspects else []
+        )
         if self._failure is not None:
-            lines.append(f"The scan failed ({self._failure}). Fix the cause and repair again.")
-            progress = f"incomplete: {scanned} ({fixed})"
+            lines.append(
+                said(t"The scan failed ({self._failure:message}). Fix the cause and repair again.")
+            )
+            progress = said(t"incomplete: {scanned} ({fixed})")
             return WorkerProgress(progress=progress, freeform=lines, failure=self._failure)
         return WorkerProgress(progress=f"{scanned} ({fixed})", freeform=lines)
 

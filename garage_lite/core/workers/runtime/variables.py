@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from garage_lite.core.block.pacing import BandwidthSchedule
 from garage_lite.core.disk.monitor import SmallState
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.text.message import said
 
 
 class Bounds(NamedTuple):
@@ -122,12 +123,16 @@ def _bandwidth(name: str, text: str) -> BandwidthSchedule:
         limit = BandwidthSchedule.parse(text)
         least = PEER_BANDWIDTH_MIN if name == PEER_BANDWIDTH else 0
         if any(0 < window.rate < least for window in limit.windows):
-            raise ValueError(f"at least {least // 1000}K, otherwise large objects can't be stored")
+            raise ValueError(
+                said(t"at least {least // 1000}K, otherwise large objects can't be stored")
+            )
         return limit
     except ValueError as error:
         raise InvalidArgument(
-            f"{name} takes bytes per second, optionally with hours of the day (0 means no limit): "
-            f"{error}"
+            said(
+                t"{name} takes bytes per second, optionally with hours of the day (0 means no"
+                t" limit): {error:message}"
+            )
         ) from error
 
 

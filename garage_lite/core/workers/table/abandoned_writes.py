@@ -27,6 +27,7 @@ from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Update
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger(__name__)
@@ -103,4 +104,4 @@ class AbandonedWriteWorker:
         await asyncio.sleep(CHECK_SECONDS)
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._removed_count} since the start",))
+        return WorkerProgress(freeform=(said(t"{self._removed_count} since the start"),))

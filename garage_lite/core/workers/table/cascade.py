@@ -43,6 +43,7 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.table.preconditions import Precondition, PreconditionKind
 from garage_lite.core.table.schema import Change, Update, bounded_parts, row_bytes
 from garage_lite.core.tasks import TimeSlice, gather_or_cancel, wait_for_event
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 log = logging.getLogger(__name__)
@@ -318,7 +319,7 @@ class CascadeWorker:
             queued.clear()
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._completed_count} since the start",))
+        return WorkerProgress(freeform=(said(t"{self._completed_count} since the start"),))
 
     async def _due_cascades(self, start: bytes) -> list[bytes]:
         """Return the next cascades that are due on this node, earliest first."""

@@ -25,6 +25,7 @@ from garage_lite.core.model.rowkeys import CascadeKind, Table
 from garage_lite.core.ports import Clock
 from garage_lite.core.table.write_batch import CASCADE_DELAY_MS
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 from garage_lite.core.workers.table.cascade import (
     RETRY_AFTER_US,
@@ -116,7 +117,7 @@ class EarlyCascadeWorker:
         await asyncio.sleep(POLL_SECONDS)
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._completed_count} since the start",))
+        return WorkerProgress(freeform=(said(t"{self._completed_count} since the start"),))
 
 
 def _first_key(due_us: int) -> bytes:

@@ -16,6 +16,7 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.errors import NodeError
 from garage_lite.core.model.rowkeys import register_of
 from garage_lite.core.ports import Clock
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
 SCAN_SECONDS: Final = 5.0
@@ -70,4 +71,6 @@ class PaxosRecoveryWorker:
         await asyncio.sleep(SCAN_SECONDS)
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._settled} settled, {self._collected} forgotten",))
+        return WorkerProgress(
+            freeform=(said(t"{self._settled} settled, {self._collected} forgotten"),)
+        )

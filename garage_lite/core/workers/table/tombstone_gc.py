@@ -46,6 +46,7 @@ from garage_lite.core.table.tombstones import (
     row_of,
 )
 from garage_lite.core.table.write_batch import TOMBSTONE_DELAY_MS, UNQUEUED
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
 
@@ -257,7 +258,7 @@ class TombstoneGcWorker:
         return self._tables.single_node and self._tables.replica.is_low
 
     def progress(self) -> WorkerProgress:
-        return WorkerProgress(freeform=(f"{self._collected} since the start",))
+        return WorkerProgress(freeform=(said(t"{self._collected} since the start"),))
 
     async def _due(self) -> list[QueueEntry]:
         found: list[QueueEntry] = []

@@ -18,7 +18,7 @@ from garage_lite.core.health.kinds import (
     finds,
 )
 from garage_lite.core.health.remedies import RemedyAction, Situation
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.services.backup.api.operations import WithBackups
 from garage_lite.services.backup.due import (
     REPAIRING,

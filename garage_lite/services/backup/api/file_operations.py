@@ -13,7 +13,7 @@ from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.model.guests import is_guest_bucket
 from garage_lite.core.records import unpack
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.bucket_jobs import BucketReport
 from garage_lite.core.workers.restore_progress import Phase, RestoreProgress
 from garage_lite.services.backup.api.operations import RESTORE_KIND, WithBackups

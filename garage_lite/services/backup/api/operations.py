@@ -16,7 +16,7 @@ from garage_lite.core.health.backups import (
     ScheduleOptions,
     Verification,
 )
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.backup.api.space_operations import named_buckets, space_json
 from garage_lite.services.backup.due import (

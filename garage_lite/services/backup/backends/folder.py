@@ -26,6 +26,7 @@ from garage_lite.core.disk.fs.foreign import is_foreign, is_system_entry, remove
 from garage_lite.core.disk.monitor import NO_SPACE_ERRNOS
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ports import Buffer, File, OpenMode
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.errors import BackupInUse, needs_force
 from garage_lite.services.backup.host import Host, InThread, is_within, nearest_existing, parent_of
 from garage_lite.services.backup.location import Claimant, FolderDisk
@@ -57,9 +58,11 @@ _UNREADABLE: Final = frozenset({errno.EIO, optional.EUCLEAN, errno.EBADMSG, errn
 
 def roots_lost(address: str) -> BackupFailed:
     return BackupFailed(
-        f"{address} holds the data of a backup, but its files {ROOT} and {ROOT_COPY} are missing,"
-        " and nothing can be read without them. Get them back if you can, or choose a new or empty"
-        " folder."
+        said(
+            t"{address} holds the data of a backup, but its files {ROOT} and {ROOT_COPY} are"
+            t" missing, and nothing can be read without them. Get them back if you can, or choose"
+            t" a new or empty folder."
+        )
     )
 
 
@@ -109,13 +112,17 @@ class FolderBackend:
         except OSError as error:
             if error.errno in NO_SPACE_ERRNOS:
                 raise DestinationFull(
-                    f"The disk of {self.address} is full. Free some space there or use a larger"
-                    " disk."
+                    said(
+                        t"The disk of {self.address} is full. Free some space there or use a"
+                        t" larger disk."
+                    )
                 ) from error
             with contextlib.suppress(OSError):  # the first error is the one to report
                 self._check_present()
             where = error.filename or self.address
-            raise BackupFailed(f"Can't use {where}: {error.strerror or error}.") from error
+            raise BackupFailed(
+                said(t"Can't use {where}: {error.strerror or error:message}.")
+            ) from error
 
     def _path(self, name: str) -> str:
         return f"{self.address}/{name}".rstrip("/")
@@ -123,7 +130,7 @@ class FolderBackend:
     def _check_present(self) -> None:
         if self._has_root and not any(self._files.exists(self._path(n)) for n in _SIGNS):
             raise DestinationUnreachable(
-                f"The backup in {self.address} is gone. Was its disk unplugged?"
+                said(t"The backup in {self.address} is gone. Was its disk unplugged?")
             )
 
     # --- the files
@@ -157,8 +164,11 @@ class FolderBackend:
         """Raise BackupDamaged if the disk has failed the last read of both copies of the root."""
         if all(self._root_failures.values()):
             raise BackupDamaged(
-                f"The disk of {self.address} can't be read: {self._root_failures[ROOT]}. Check its"
-                " cable and its power supply, and mount it again. The backup may still be intact."
+                said(
+                    t"The disk of {self.address} can't be read: {self._root_failures[ROOT]}. Check"
+                    t" its cable and its power supply, and mount it again. The backup may still be"
+                    t" intact."
+                )
             )
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
@@ -366,7 +376,7 @@ class FolderBackend:
         for directory in claimant.directories:
             if is_within(host.resolve(path), host.resolve(directory)):
                 raise BackupFailed(
-                    f"{path} is inside the node's directory {directory}. Choose another."
+                    said(t"{path} is inside the node's directory {directory}. Choose another.")
                 )
         if not files.exists(path):
             self._check_mounted(claimant, force)
@@ -376,8 +386,10 @@ class FolderBackend:
                 is_system = _HOLDS_MOUNTS.fullmatch(above) and is_on_system_disk
                 if not force and (is_system or path in claimant.mounts):
                     raise BackupFailed(
-                        f"{parent_of(path)} does not exist. Mount its disk, or create the folder"
-                        " first."
+                        said(
+                            t"{parent_of(path)} does not exist. Mount its disk, or create the"
+                            t" folder first."
+                        )
                     )
                 make_directory_durably(files, parent_of(path))
             files.make_directory(path)
@@ -394,8 +406,10 @@ class FolderBackend:
         path, before = self.address, claimant.mounts.get(self.address)
         if not force and before is not None and not is_within(self._host.mount_point(path), before):
             raise needs_force(
-                f"The disk that held {path} is not mounted at {before}. Connect and mount it, or"
-                " pass --force to start a new backup in this place."
+                said(
+                    t"The disk that held {path} is not mounted at {before}. Connect and mount it,"
+                    t" or pass --force to start a new backup in this place."
+                )
             )
 
     async def prepare_new(self, claimant: Claimant, force: bool) -> None:
@@ -409,8 +423,10 @@ class FolderBackend:
             ]
             if foreign := [name for name in names if not is_system_entry(name)]:
                 raise BackupFailed(
-                    f"{self.address} is not a Garage Lite backup and is not empty (it holds"
-                    f" {foreign[0]}). Choose a new or empty folder."
+                    said(
+                        t"{self.address} is not a Garage Lite backup and is not empty (it holds"
+                        t" {foreign[0]}). Choose a new or empty folder."
+                    )
                 )
             self._check_mounted(claimant, force)
             with contextlib.suppress(PermissionError):  # then this user did not create the folder

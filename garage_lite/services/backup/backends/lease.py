@@ -19,7 +19,7 @@ from blake3 import blake3
 
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import cancel_and_wait
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.services.backup.backends.pacing import Forwarding
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import (
@@ -59,10 +59,10 @@ class _Leased(Forwarding):
                 raise BackupFailed(
                     coded(
                         "backup.leased",
-                        "{address} is in use by the backup of another node. Try again when that"
-                        " has finished, or in {minutes} minutes if it was interrupted.",
-                        address=self.address,
-                        minutes=left_ms // 60_000 + 1,
+                        t"{self.address} is in use by the backup of another node. Try again when"
+                        t" that has finished, or in {left_ms // 60000 + 1} minutes if it was"
+                        t" interrupted.",
+                        names="address minutes",
                     )
                 )
         if holder is not None:  # On a full destination, the write below would not replace it.
@@ -84,8 +84,11 @@ class _Leased(Forwarding):
                 await self._write()
         elif holder is None or holder[1] != self._run:
             raise BackupFailed(
-                f"Another backup or command has begun to write to {self.address}, or its file"
-                f" {LOCK} was removed. This run has stopped. Try again when the other has finished."
+                said(
+                    t"Another backup or command has begun to write to {self.address}, or its file"
+                    t" {LOCK} was removed. This run has stopped. Try again when the other has"
+                    t" finished."
+                )
             )
 
     async def keep(self) -> None:

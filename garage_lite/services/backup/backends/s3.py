@@ -10,7 +10,7 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import KIB
 from garage_lite.core.ports import Buffer, Clock
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.outgoing.client import STALL_SECONDS
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
@@ -72,10 +72,14 @@ class S3Backend:
             is_full = error.status == 507 or error.code in _FULL_CODES
             if is_full or any(phrase in error.message.lower() for phrase in _FULL_PHRASES):
                 raise DestinationFull(
-                    f"{self.address} is full: {error.message} Free some space there or raise its"
-                    " quota."
+                    said(
+                        t"{self.address} is full: {error.message:message} Free some space there or"
+                        t" raise its quota."
+                    )
                 ) from error
-            raise _kind_of(error)(f"Can't use {self.address}: {error.message}") from error
+            raise _kind_of(error)(
+                said(t"Can't use {self.address}: {error.message:message}")
+            ) from error
 
     async def read(self, name: str, offset: int, length: int) -> bytes | None:
         key, transfer = self._prefix + name, Transfer(name)
@@ -105,7 +109,7 @@ class S3Backend:
                 transfer.reach(size)
                 if loop.time() - start > STALL_SECONDS + size / _SLOWEST_BYTES_PER_SECOND:
                     host = self.client.endpoint.host
-                    raise errors.Stalled(f"{host} sends less than 1 KiB a second.")
+                    raise errors.Stalled(said(t"{host} sends less than 1 KiB a second."))
         return b"".join(parts)[:length]
 
     async def write(self, name: str, buffers: Sequence[Buffer]) -> None:
@@ -148,8 +152,10 @@ class S3Backend:
             for name, _ in await anext(pages, None) or ():
                 if name not in ("", LOCK, DAMAGE_FOUND, KEY_FILE) and name_in(name) is None:
                     raise BackupFailed(
-                        f"{self.address} is not a Garage Lite backup and is not empty (it holds"
-                        f" {errors.quoted(name)}). Choose a new or empty prefix."
+                        said(
+                            t"{self.address} is not a Garage Lite backup and is not empty (it"
+                            t" holds {errors.quoted(name)}). Choose a new or empty prefix."
+                        )
                     )
 
     async def prepare(self, claimant: Claimant, *, create: bool) -> None:
@@ -167,7 +173,10 @@ class S3Backend:
                 try:
                     await self.client.create_bucket(self._bucket)
                 except errors.Denied as denied:
-                    message = f"{missing.message} This key may not create it: {denied.message}"
+                    message = said(
+                        t"{missing.message:message} This key may not create it:"
+                        t" {denied.message:message}"
+                    )
                     raise errors.BucketMissing(message) from denied
                 headers = await self.client.probe(self._bucket, self._prefix)
             await self.client.check_region(self._bucket, headers)
@@ -179,9 +188,9 @@ class S3Backend:
             raise BackupFailed(
                 coded(
                     "backup.own_server",
-                    "{address} is served by this node or its cluster, so a backup there would be"
-                    " lost with it. Choose another server.",
-                    address=self.address,
+                    t"{self.address} is served by this node or its cluster, so a backup there"
+                    t" would be lost with it. Choose another server.",
+                    names="address",
                 )
             )
 

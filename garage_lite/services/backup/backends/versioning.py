@@ -15,6 +15,7 @@ from blake3 import blake3
 
 from garage_lite.core.health.backups import OldVersions
 from garage_lite.core.ports import Clock
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.backends.lease import LOCK
 from garage_lite.services.backup.backends.s3 import open_s3
@@ -139,7 +140,10 @@ async def expire_old_versions(location: Location, clock: Clock) -> OldVersions |
             return await bucket.expire() if await bucket.has_versions() else None
         except errors.RemoteError as error:
             raise BackupFailed(
-                f"The versioning of {location.address} can't be checked: {error.message}"
+                said(
+                    t"The versioning of {location.address} can't be checked:"
+                    t" {error.message:message}"
+                )
             ) from error
 
 
@@ -196,7 +200,9 @@ class _Bucket:
     async def _obstacle(self, verdict: Verdict) -> str | None:
         """Return what the rule could remove against the owner's will."""
         if verdict.conflict is not None:
-            return f'It would override the bucket\'s rule "{errors.quoted(verdict.conflict)}".'
+            return said(
+                t'It would override the bucket\'s rule "{errors.quoted(verdict.conflict)}".'
+            )
         after = ""
         for _ in range(_PAGES_MAX):
             listing = self._client.list_versions(self._name, self._prefix, after)
@@ -206,9 +212,9 @@ class _Bucket:
                 return None
             names = [each.key.removeprefix(self._prefix) for each in page]
             if foreign := [name for name in names if not _is_own(name)]:
-                return (
-                    "It would also remove old versions of objects that are not part of the backup,"
-                    f" such as {errors.quoted(self._prefix + foreign[0])}."
+                return said(
+                    t"It would also remove old versions of objects that are not part of the"
+                    t" backup, such as {errors.quoted(self._prefix + foreign[0])}."
                 )
             # The names of packs are hexadecimal, so this skips the rest of their directory.
             directory, slash, _name = max(names).partition("/")

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from typing import Final
 
 from garage_lite.core.backoff import backoff
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.backends.pacing import Forwarding
 from garage_lite.services.backup.location import Waiting
 from garage_lite.services.backup.repository.backend import (
@@ -112,8 +113,10 @@ class WaitingBackend(Forwarding):
         """A file is not lost just because its disk has dropped out, or another is in its place."""
         if self._readable.keys() - {name} and not await self._reads_other(name):
             raise DestinationUnreachable(
-                f"The files in {self.address} can no longer be read. Connect and mount the same"
-                " disk again."
+                said(
+                    t"The files in {self.address} can no longer be read. Connect and mount the"
+                    t" same disk again."
+                )
             )
 
     async def files(self, directory: str) -> AsyncIterator[Sequence[tuple[str, int]]]:

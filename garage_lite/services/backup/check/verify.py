@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from garage_lite.core.health.backups import DamagedGeneration, Progress
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.check.verdicts import (
     Verdicts,
     key_of,
@@ -76,7 +77,10 @@ async def verify(
         findings = await _find_damage(repository, verdicts, meter)
         if findings.may_come_from_pruning and await _has_changed(repository):
             raise BackupFailed(
-                f"A backup wrote to {location.address} during the verification. Verify it again."
+                said(
+                    t"A backup wrote to {location.address} during the verification. Verify it"
+                    t" again."
+                )
             )
 
         is_noted = False
@@ -178,12 +182,12 @@ def _consequence(damage: Damage) -> str:
         return "can't be restored, because its metadata is damaged."
     if damage.metadata:
         return "lacks a part of its metadata. --partial names the gap and restores the rest."
-    return f"lacks data (blocks affected: {damage.blocks}). --partial restores the rest."
+    return said(t"lacks data (blocks affected: {damage.blocks}). --partial restores the rest.")
 
 
 def _advice(root: Root, older: list[Damage], *, is_repair_due: bool) -> list[str]:
     lines = [
-        f"The generation from {shown_time(generation)} {_consequence(damage)}"
+        said(t"The generation from {shown_time(generation)} {_consequence(damage):message}")
         for generation, damage in zip(root.generations[1:], older, strict=True)
         if damage.count
     ]
@@ -221,10 +225,10 @@ async def _file_damage(
     damage, older_damage = Damage(), Damage()
     for name in repository.damaged_roots:
         damage.indexes += 1
-        damage.name(f"{name} is damaged or missing")
+        damage.name(said(t"{name} is damaged or missing"))
     if repository.blobs.is_index_damaged:
         damage.indexes += 1
-        damage.name(f"a file in {pack.INDEXES}/ is damaged or altered")
+        damage.name(said(t"a file in {pack.INDEXES}/ is damaged or altered"))
     suspects = await repository.blobs.scratch.query(
         "SELECT kind, name FROM packs WHERE is_suspect AND kind < 2 LIMIT ?", NAMED_MAX
     )
@@ -233,7 +237,7 @@ async def _file_damage(
     for kind, name in suspects:
         affected = older_damage if name in verdicts.kept_packs and not newest.count else damage
         affected.packs += 1
-        affected.name(f"{pack.path_of(kind, name)} is damaged or altered")
+        affected.name(said(t"{pack.path_of(kind, name)} is damaged or altered"))
     return damage, older_damage
 
 

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final
 
+from garage_lite.core.text.message import joined, said
 from garage_lite.services.backup.create.staging import USED_BLOCKS
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.generations import drop_generations, prune_repository
@@ -145,7 +146,7 @@ async def with_room[T](
                 log.warning("The files of the failed run stay in the backup: %s", error.message)
                 outcome = ""
             if outcome is not None:
-                raise DestinationFull(f"{full.message} {outcome}".rstrip()) from full
+                raise DestinationFull(joined([full.message, outcome])) from full
         may_repeat = False
 
 
@@ -167,7 +168,7 @@ async def _after_failure(
         return await _coming_back(repository, lacking or 0)
     if repository.folder is not None:
         removed += await _remove_failed_run(repository, writer)
-    return f"{format_size(removed)} that no generation needs were removed." if removed else ""
+    return said(t"{format_size(removed)} that no generation needs were removed.") if removed else ""
 
 
 async def _remove_failed_run(repository: Repository, writer: BlobWriter) -> int:
@@ -193,11 +194,11 @@ async def _coming_back(repository: Repository, lacking: int) -> str:
     left = days - (repository.host.clock.now_ms() - at_ms) // _DAY_MS
     if lacking <= removed <= held and 1 < left <= days:
         size = format_size(removed)
-        return f"{size} of removed files come back in about {left} days." if removed else ""
+        return said(t"{size} of removed files come back in about {left} days.") if removed else ""
     size = format_size(held)
     if held < lacking:
-        return (
-            f"Only {size} of removed files come back within about {days} days, and about"
-            f" {format_size(lacking)} are lacking."
+        return said(
+            t"Only {size} of removed files come back within about {days} days, and about"
+            t" {format_size(lacking)} are lacking."
         )
-    return f"{size} of removed files come back within about {days} days." if held else ""
+    return said(t"{size} of removed files come back within about {days} days.") if held else ""

@@ -34,7 +34,7 @@ from garage_lite.core.model.rowkeys import (
     with_table,
 )
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
-from garage_lite.core.text.coded import coded, with_code
+from garage_lite.core.text.message import coded, said, with_cause, with_code
 from garage_lite.services.backup.contents import (
     BUCKET_TABLES,
     LOCAL_TABLES,
@@ -499,15 +499,23 @@ class Copy:
         staging, query = self._staging, self._scratch.query
         problems = []
         if staging.malformed_rows:
-            problems.append(f"Metadata rows that can't be decoded: {staging.malformed_rows}")
+            problems.append(said(t"Metadata rows that can't be decoded: {staging.malformed_rows}"))
         if lost and self._source.claimant.is_repairing:  # Nobody is told to delete these objects.
-            text = "Blocks that are still being restored from a backup: {n}"
-            return [*problems, coded("backup.repairing", text, n=lost)]
+            return [
+                *problems,
+                coded(
+                    "backup.repairing",
+                    t"Blocks that are still being restored from a backup: {lost}",
+                    names="n",
+                ),
+            ]
         if lost:
             problems.append(
-                with_code(f"Blocks that no reachable node has: {lost}", "backup.blocks_unreachable")
+                with_code(
+                    said(t"Blocks that no reachable node has: {lost}"), "backup.blocks_unreachable"
+                )
                 if self._is_cluster
-                else f"Blocks that the node has lost: {lost}"
+                else said(t"Blocks that the node has lost: {lost}")
             )
         broken = await query(
             "SELECT name, problem, name IN unchanged FROM broken ORDER BY name LIMIT ?",
@@ -518,6 +526,6 @@ class Copy:
             is_lost = is_unchanged or not self._is_cluster
             is_any_lost |= is_lost
             cause = problem if is_lost else "it changed each time before it was copied"
-            text = f"Incomplete object: {staging.describe(name)}{f' ({cause})' * bool(cause)}"
+            text = with_cause(said(t"Incomplete object: {staging.describe(name)}"), cause)
             problems.append(with_code(text, "backup.incomplete_object"))
         return problems + [UNREADABLE_ADVICE] * is_any_lost

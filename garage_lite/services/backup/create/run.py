@@ -21,6 +21,7 @@ from garage_lite.core.health.backups import GoodBackup, Progress
 from garage_lite.core.health.disks import DiskEvent
 from garage_lite.core.ids import BlockHash, BucketId
 from garage_lite.core.limits import MIB
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.check.repair import Repair, VerifyLater
 from garage_lite.services.backup.create.changes import (
     Changes,
@@ -156,8 +157,10 @@ async def _compare(source: BackupSource, address: str, root: Root) -> None:
             return  # The state of one member says nothing about the state of the cluster.
         if await source.compare(address, saved) and not newest.is_complete:
             raise BackupFailed(
-                f"{address} holds a newer backup than the state that this node was restored to. It"
-                f" is incomplete, and was left unchanged. {ADVICE}."
+                said(
+                    t"{address} holds a newer backup than the state that this node was restored"
+                    t" to. It is incomplete, and was left unchanged. {ADVICE:message}."
+                )
             )
 
 
@@ -317,10 +320,10 @@ def _refusal(location: Location, needed: int, free: int) -> str:
     more = "free some space or use a larger disk." if location.is_folder else "raise its quota."
     if location.address.startswith(FRIEND):
         more = "ask your friend for more."
-    return (
-        f"{location.address} is full or too small: this run needs at least {format_size(needed)},"
-        f" and {format_size(free)} are free there, so it has stopped before sending that. Leave"
-        f" buckets out (--leave-out), keep fewer generations, or {more}"
+    return said(
+        t"{location.address} is full or too small: this run needs at least {format_size(needed)},"
+        t" and {format_size(free)} are free there, so it has stopped before sending that. Leave"
+        t" buckets out (--leave-out), keep fewer generations, or {more:message}"
     )
 
 

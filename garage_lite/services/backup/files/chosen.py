@@ -31,6 +31,7 @@ from garage_lite.core.store.restore_plan import (
 )
 from garage_lite.core.store.timeline import identity_of
 from garage_lite.core.store.undo_plan import Day
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, KeyTally
 from garage_lite.services.backup.files.export_source import BackupExportSource
 from garage_lite.services.backup.generations import format_utc
@@ -124,7 +125,7 @@ class ChosenSource:
         async with contextlib.aclosing(entries(self.sources[made_ms])) as listed:
             async for entry in listed:
                 if isinstance(entry, DamagedEntry):
-                    self.note_damage(f"{key_text(entry.key)}: {entry.reason}")
+                    self.note_damage(said(t"{key_text(entry.key)}: {entry.reason:message}"))
                     continue
                 page.append(version_entry(entry.key, entry.version, entry.current))
                 if len(page) == _BATCH:

@@ -23,6 +23,7 @@ from garage_lite.core.store.keyring.key_file import decode_key_file
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_c import ContentKey, CustomerKey
 from garage_lite.core.tasks import cancel_and_wait, gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.generations import reader_of
 from garage_lite.services.backup.left_out import absence
 from garage_lite.services.backup.opening.connect import Repository
@@ -199,8 +200,10 @@ async def backup_source(
             saved = saved_files(rows.settings)
         except BackupDamaged as error:
             raise ExportFailed(
-                f"this generation of the backup is damaged: {error.message}. Choose an earlier one"
-                " with --to."
+                said(
+                    t"this generation of the backup is damaged: {error.message:message}. Choose an"
+                    t" earlier one with --to."
+                )
             ) from error
         if CLUSTER_KEYS_NAME in saved:
             keys.add(decode_key_file(saved[CLUSTER_KEYS_NAME], "the backup").keys.secrets())
@@ -209,12 +212,14 @@ async def backup_source(
         )
         facts = source.bucket
         if facts.settings is not None and is_guest_bucket(facts.settings):
-            raise ExportFailed(f"{name} holds a friend's backup, which backups leave out.")
+            raise ExportFailed(said(t"{name} holds a friend's backup, which backups leave out."))
         if generation.is_checkpoint:
             await repository.blobs.confirm_index()
             facts.warnings.append(UNFINISHED)
         else:
-            facts.damage += [f"The backup is incomplete. {e}." for e in generation.problems[:1]]
+            facts.damage += [
+                said(t"The backup is incomplete. {e:message}.") for e in generation.problems[:1]
+            ]
         yield source
 
 

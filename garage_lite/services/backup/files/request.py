@@ -10,7 +10,7 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.records import stored
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.readers import protects_a_part
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 
 
 @stored(as_array=False)

@@ -52,6 +52,7 @@ from garage_lite.core.store.undo_plan import Reach, Undo
 from garage_lite.core.store.versions.recovery import NO_ROOM
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import FAILURES_MAX, BucketJob, JobServices
 from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreScan
@@ -182,7 +183,7 @@ class FileRestoreJob(BucketJob):
         return Undo(self._point, facts, Reach(start_ms, counted_ms=range(start_ms, NEVER_MS)))
 
     def progress(self) -> str:
-        return f"{format_count(self.report.examined, 'object')} examined"
+        return said(t"{format_count(self.report.examined, 'object')} examined")
 
     def summary(self) -> str:
         return f"{self.tally('restored').count} restored, {self.tally('kept').count} kept"
@@ -219,14 +220,16 @@ class FileRestoreJob(BucketJob):
         # A backup of format 1 gets its id when it is converted.
         if position.backup not in ("", root.id) and repository.location.is_folder:
             raise DestinationUnreachable(
-                f"{address} now holds another backup. Connect the disk that was there before."
+                said(t"{address} now holds another backup. Connect the disk that was there before.")
             )
         held = {each.summary.made_ms: each for each in reversed(root.generations)}
         wanted = position.undo_generations or position.generations or [position.made_ms]
         for made_ms in set(wanted) - set(held):
             raise BackupFailed(
-                f"{address} no longer has the generation from {format_utc(made_ms)}, with which"
-                " this restore began. Restore from another one; what is restored stays."
+                said(
+                    t"{address} no longer has the generation from {format_utc(made_ms)}, with"
+                    t" which this restore began. Restore from another one; what is restored stays."
+                )
             )
         return [held[each] for each in wanted]
 
@@ -316,10 +319,12 @@ class FileRestoreJob(BucketJob):
         if self.report.examined or self.is_preview or request.author is not None:
             return
         if request.is_one_key:
-            raise InvalidArgument(f"This generation has no object with the key {request.prefix}.")
+            raise InvalidArgument(
+                said(t"This generation has no object with the key {request.prefix}.")
+            )
         if request.prefix:
             raise InvalidArgument(
-                f"This generation has no object with a key that starts with {request.prefix}."
+                said(t"This generation has no object with a key that starts with {request.prefix}.")
             )
 
     def _warn(self, code: str, messages: Iterable[str]) -> None:
@@ -331,7 +336,7 @@ class FileRestoreJob(BucketJob):
 
     def _fail(self, key: bytes, reason: str) -> None:
         self.report.add_failure(key, reason)
-        self.skipped.append(f"{key_text(key)}: {reason}")
+        self.skipped.append(said(t"{key_text(key)}: {reason:message}"))
 
     async def _remaining(self, source: Source) -> AsyncGenerator[Entry | DamagedEntry]:
         """Yield one entry for each key that is not done, and whose object exists or may exist."""
@@ -456,7 +461,7 @@ class FileRestoreJob(BucketJob):
         except NotSent as error:
             self.report.failed += 1
             self.tally("notSent").add(entry.key, entry.version.size)
-            self.skipped.append(f"{key_text(entry.key)}: {error}")
+            self.skipped.append(said(t"{key_text(entry.key)}: {error:message}"))
         except Unreadable as error:
             self._fail(entry.key, str(error))
         else:
@@ -473,7 +478,9 @@ class FileRestoreJob(BucketJob):
                 if not (self.request.history and place.key.endswith(b"/")):  # People count files.
                     count_restored(self, self.scan, chosen.wanted, place)
                 if source.may_be_outdated(chosen.entry):
-                    self.skipped.append(f"{name}: restored, but it may be out of date or deleted")
+                    self.skipped.append(
+                        said(t"{name}: restored, but it may be out of date or deleted")
+                    )
             case Outcome.REPAIRED:
                 self.tally("restored").add(place.key, size)
             case Outcome.UNCHANGED:
@@ -485,7 +492,7 @@ class FileRestoreJob(BucketJob):
                 self.tally("kept").add(place.key, place.newest.size if place.newest else 0)
                 if outcome is Outcome.LATER:
                     self._warn("later", [_KEPT])
-                    self.skipped.append(f"{name}: {LATER}")
+                    self.skipped.append(said(t"{name}: {LATER:message}"))
 
 
 def _size_of(entry: Entry | DamagedEntry) -> int:

@@ -34,6 +34,7 @@ from garage_lite.core.store.restore_checks import (
 from garage_lite.core.store.restore_plan import Placement, Rules, placement_if_free
 from garage_lite.core.store.timeline import ORIGIN, origin_for_copy
 from garage_lite.core.store.versions.placing import Place, Placer
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.bucket_jobs import BucketJob
 from garage_lite.services.backup.files.chosen import Chosen, ChosenSource, in_place
 from garage_lite.services.backup.files.export_source import BackupExportSource
@@ -71,7 +72,7 @@ class _BackupBody:
 
     def finish(self, size: int, digests: Mapping[str, bytes]) -> Checksum | None:
         if size != self.size:
-            raise Unreadable(f"the backup has {size} of its {self.size} bytes")
+            raise Unreadable(said(t"the backup has {size} of its {self.size} bytes"))
         return self._checksum
 
 

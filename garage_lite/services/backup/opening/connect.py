@@ -13,6 +13,7 @@ from typing import Final
 from garage_lite.core.block.format import StoredBlock
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND, FolderBackend, roots_lost
 from garage_lite.services.backup.backends.lease import leased
 from garage_lite.services.backup.backends.pacing import Forwarding, paced
@@ -180,12 +181,12 @@ class _Destination:
         found, address = await self.find_root(), self.location.address
         if found is None:
             if self.folder is not None and not await self.folder.exists():
-                raise NoBackup(f"{address} does not exist. Is its disk mounted?")
+                raise NoBackup(said(t"{address} does not exist. Is its disk mounted?"))
             if address.startswith(FRIEND):
-                raise NoBackup(f"{address} holds no backup of this box.")
+                raise NoBackup(said(t"{address} holds no backup of this box."))
             if self.folder is not None and await _has_packs(self.backend):
                 raise roots_lost(address)
-            raise NoBackup(f"{address} is not a Garage Lite backup: it has no file {ROOT}.")
+            raise NoBackup(said(t"{address} is not a Garage Lite backup: it has no file {ROOT}."))
         if not (found.current or found.root.generations):
             raise roots.both_damaged(address)
         return found
@@ -206,7 +207,7 @@ async def _connect(host: Host, location: Location) -> AsyncIterator[_Destination
         elif location.is_folder:
             backend = FolderBackend(host, location.address, run, locks, location.on)
         elif location.address.startswith(FRIEND):
-            raise InvalidArgument(f"{location.address} can only be reached through its node.")
+            raise InvalidArgument(said(t"{location.address} can only be reached through its node."))
         else:
             backend = s3 = await stack.enter_async_context(open_s3(location, host.clock))
         yield _Destination(host, location, backend, run, s3)
@@ -277,8 +278,10 @@ class Repository:
         data = await self.run(encode_root, root, self.keys, entropy.token)
         if await self.has_changed():
             raise BackupFailed(
-                f"The backup in {self.location.address} was changed by something else during this"
-                " run, so the run has stopped. Try again."
+                said(
+                    t"The backup in {self.location.address} was changed by something else during"
+                    t" this run, so the run has stopped. Try again."
+                )
             )
         # The copy that is known to be good is replaced last.
         first, last = (ROOT, ROOT_COPY) if self._current == [ROOT_COPY] else (ROOT_COPY, ROOT)
@@ -346,7 +349,7 @@ class Repository:
 
 
 def _unfinished(address: str) -> BackupFailed:
-    return BackupFailed(f"The first backup into {address} has not finished.")
+    return BackupFailed(said(t"The first backup into {address} has not finished."))
 
 
 @contextlib.asynccontextmanager
@@ -439,15 +442,17 @@ def _check_may_create(location: Location, create: bool) -> None:
     address = location.address
     if not create and location.is_folder:
         raise NoBackup(
-            f"The backup folder {address} is missing or empty. Connect and mount its disk."
+            said(t"The backup folder {address} is missing or empty. Connect and mount its disk.")
         )
     if not create:
         raise NoBackup(
-            f"The backup in {address} is gone: its files were deleted there. Get them back if you"
-            " can, or set up the backup again."
+            said(
+                t"The backup in {address} is gone: its files were deleted there. Get them back if"
+                t" you can, or set up the backup again."
+            )
         )
     if not _can_create(location):
-        raise WrongPassphrase(f"A new encrypted backup in {address} needs a passphrase.")
+        raise WrongPassphrase(said(t"A new encrypted backup in {address} needs a passphrase."))
 
 
 async def _accepted_root(
@@ -507,7 +512,7 @@ class Description:
         """Raises BackupFailed if there is no generation, or the root could not be opened."""
         if self.root is None:
             raise WrongPassphrase(
-                f"The backup in {self.address} is encrypted, and its passphrase is needed."
+                said(t"The backup in {self.address} is encrypted, and its passphrase is needed.")
             )
         if not self.root.generations:
             raise _unfinished(self.address)

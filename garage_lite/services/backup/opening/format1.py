@@ -44,6 +44,7 @@ from garage_lite.core.errors import BlockCorrupt
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BLOCK_BYTES_MAX
 from garage_lite.core.ports import Files, OpenMode
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.backends.folder import FolderBackend
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository.backend import Backend, BackupDamaged
@@ -158,7 +159,7 @@ def block_path(block: bytes) -> str:
 def _decode_piece(name: bytes, data: bytes) -> tuple[StoredBlock, bytes]:
     checksum = crc32(memoryview(data)[4:]).to_bytes(4, "little")
     if len(data) < _PIECE_HEADER_BYTES or data[:4] != checksum:
-        raise BlockCorrupt(f"piece {name.hex()} does not match its checksum")
+        raise BlockCorrupt(said(t"piece {name.hex()} does not match its checksum"))
     stored = StoredBlock(bool(data[4]), [data[_PIECE_HEADER_BYTES:]])
     return stored, plain_content(BlockHash(name), stored)
 
@@ -224,7 +225,7 @@ async def listed_blocks(repository: Repository, piece: str) -> list[BlockHash]:
     """Return the blocks in a piece of a block list that the node had. Raises BackupDamaged."""
     records = await read_metadata(repository, piece)
     if len(records) % _BLOCK_RECORD.size:
-        raise BackupDamaged(f"{METADATA}/{piece} is not a list of blocks")
+        raise BackupDamaged(said(t"{METADATA}/{piece} is not a list of blocks"))
     return [block for block, size in _BLOCK_RECORD.iter_unpack(records) if size != LOST]
 
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.errors import needs_force
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import format1
@@ -59,8 +60,10 @@ def _wrapped_key(data: bytes | None) -> WrappedKey | None:
 
 def both_damaged(address: str) -> BackupDamaged:
     return BackupDamaged(
-        f"The backup in {address} can't be used: both copies of its index, {ROOT} and"
-        f" {ROOT_COPY}, are damaged or missing."
+        said(
+            t"The backup in {address} can't be used: both copies of its index, {ROOT} and"
+            t" {ROOT_COPY}, are damaged or missing."
+        )
     )
 
 
@@ -75,8 +78,10 @@ def newest_root(
     version = _format(copies)
     if version > FORMAT:
         raise BackupFailed(
-            f"{address} was written by a newer version of Garage Lite (backup format"
-            f" {version}; this version reads up to {FORMAT}). Install the newer version."
+            said(
+                t"{address} was written by a newer version of Garage Lite (backup format"
+                t" {version}; this version reads up to {FORMAT}). Install the newer version."
+            )
         )
     keys = _keys(copies, location, unwrap)
     decoded = {name: _decode(data or b"", keys) for name, data in copies.items()}
@@ -130,14 +135,16 @@ def _keys(copies: Copies, location: Location, unwrap: Callable[[WrappedKey], Key
         return Keys()
     if not location.passphrase:
         raise WrongPassphrase(
-            f"The backup in {location.address} is encrypted, and its passphrase is needed."
+            said(t"The backup in {location.address} is encrypted, and its passphrase is needed.")
         )
     for each in wrapped:
         if (keys := unwrap(each)) is not None:
             return keys
     raise WrongPassphrase(
-        f"The passphrase does not open the backup in {location.address}. Check it against the"
-        " recovery sheet."
+        said(
+            t"The passphrase does not open the backup in {location.address}. Check it against the"
+            t" recovery sheet."
+        )
     )
 
 
@@ -195,26 +202,34 @@ def check_owner(root: Root, claimant: Claimant, location: Location, force: bool 
         if force:
             return
         raise needs_force(
-            f"{address} holds the backup of the cluster that this node was restored from. If this"
-            " node replaces that cluster, pass --force to continue its backup."
+            said(
+                t"{address} holds the backup of the cluster that this node was restored from. If"
+                t" this node replaces that cluster, pass --force to continue its backup."
+            )
         )
     place = "a new or empty folder" if location.is_folder else "another destination"
     if owner.store == me.store:
         raise BackupFailed(
-            f"{address} holds a backup of this node's data under its earlier id"
-            f" ({owner.node[:16]}; it is now {me.node[:16]}), because its file"
-            f" node_key was lost or replaced. To keep the new id, choose {place}. To"
-            " get the old one back, restore this backup with --into DIR, stop the node, and copy"
-            " node_key and node_key.pub from DIR/meta to its metadata directory."
+            said(
+                t"{address} holds a backup of this node's data under its earlier id"
+                t" ({owner.node[:16]}; it is now {me.node[:16]}), because its file node_key was"
+                t" lost or replaced. To keep the new id, choose {place:message}. To get the old"
+                t" one back, restore this backup with --into DIR, stop the node, and copy node_key"
+                t" and node_key.pub from DIR/meta to its metadata directory."
+            )
         )
     if owner.node != me.node:
         raise BackupFailed(
-            f"{address} holds the backup of another node ({owner.node[:16]}; this is"
-            f" {me.node[:16]}). Choose {place}."
+            said(
+                t"{address} holds the backup of another node ({owner.node[:16]}; this is"
+                t" {me.node[:16]}). Choose {place:message}."
+            )
         )
     raise BackupFailed(
-        f"{address} holds a backup from before this node lost its metadata, and a new backup would"
-        f" replace it. Restore it, or choose {place}."
+        said(
+            t"{address} holds a backup from before this node lost its metadata, and a new backup"
+            t" would replace it. Restore it, or choose {place:message}."
+        )
     )
 
 
@@ -229,29 +244,37 @@ def check_not_rolled_back(found: Found | None, claimant: Claimant, location: Loc
         return
     if found is None and not location.is_folder:
         raise needs_force(
-            f"The backup in {address} is gone: its files were deleted there. Get them back if you"
-            " can, or pass --force to start a new backup."
+            said(
+                t"The backup in {address} is gone: its files were deleted there. Get them back if"
+                t" you can, or pass --force to start a new backup."
+            )
         )
     will_encrypt = location.must_be_encrypted if found is None else found.keys.is_encrypting
     if seen.is_encrypted and not will_encrypt:
         now = "it is empty" if found is None else "it holds one that is not encrypted"
         raise needs_force(
-            f"{address} held an encrypted backup, but now {now}. It may have been replaced, so"
-            " nothing was written. Use --encrypt with a new or empty folder, or pass --force to"
-            " back up without encryption."
+            said(
+                t"{address} held an encrypted backup, but now {now:message}. It may have been"
+                t" replaced, so nothing was written. Use --encrypt with a new or empty folder, or"
+                t" pass --force to back up without encryption."
+            )
         )
     if found is None or (not found.current and found.root.id == seen.id):
         return  # The sequence of a lost root is unknown.
     is_own = bool(found.root.generations) and found.root.owner.node == claimant.owner.node
     if found.root.id != seen.id and is_own and not location.is_folder:
         raise needs_force(
-            f"The backup in {address} was replaced by another one of this node. If you put it"
-            " there yourself, pass --force to continue from it."
+            said(
+                t"The backup in {address} was replaced by another one of this node. If you put it"
+                t" there yourself, pass --force to continue from it."
+            )
         )
     if found.root.id == seen.id and found.root.sequence < seen.sequence:
         raise needs_force(
-            f"The backup in {address} was rolled back: it is older than what this node last wrote"
-            f" there (state {found.root.sequence} instead of {seen.sequence}). Its generations can"
-            " still be restored. If you put an older copy there yourself, pass --force to continue"
-            " from it."
+            said(
+                t"The backup in {address} was rolled back: it is older than what this node last"
+                t" wrote there (state {found.root.sequence} instead of {seen.sequence}). Its"
+                t" generations can still be restored. If you put an older copy there yourself,"
+                t" pass --force to continue from it."
+            )
         )

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.services.backup.host import InThread, import_in_thread, threads
 from garage_lite.services.backup.opening.connect import Repository
 from garage_lite.services.backup.opening.format1 import (
@@ -114,12 +114,11 @@ class Format1Reader:
             stack.callback(remove_snapshot, host.files, directory)
             await extract_metadata(self._repository, self._generation, host.files, directory)
         except OSError as error:
-            text = (
-                "This generation has backup format 1. Reading it needs a copy of its metadata in"
-                " {path}, which failed: {reason}. Set TMPDIR to another folder."
-            )
             message = coded(
-                "backup.format1_needs_space", text, path=parent, reason=str(error.strerror)
+                "backup.format1_needs_space",
+                t"This generation has backup format 1. Reading it needs a copy of its metadata in"
+                t" {parent}, which failed: {error.strerror:message}. Set TMPDIR to another folder.",
+                names="path reason",
             )
             raise BackupFailed(message) from error
         return directory

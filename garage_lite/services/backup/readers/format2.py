@@ -9,6 +9,7 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import Any
 
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.contents import REFERRING_TABLES
 from garage_lite.services.backup.host import import_in_thread
 from garage_lite.services.backup.opening.connect import Repository
@@ -72,10 +73,10 @@ class Format2Reader:
             damage.is_manifest_lost |= any(blob.hex() in generation.manifest for blob in lost)
             if lost and not damage.metadata:
                 damage.metadata += 1
-                damage.name(f"a file in {PACKS}/ that held metadata is missing or damaged")
+                damage.name(said(t"a file in {PACKS}/ that held metadata is missing or damaged"))
         if absent > generation.lost_blocks and not generation.is_checkpoint:
             damage.blocks += absent - generation.lost_blocks
-            damage.name(f"a file in {PACKS}/ that held blocks is missing or damaged")
+            damage.name(said(t"a file in {PACKS}/ that held blocks is missing or damaged"))
 
     async def _metadata_blobs(self) -> set[bytes]:
         """The set is empty if the manifest can't be read. `needs` reports that."""

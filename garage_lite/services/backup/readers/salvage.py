@@ -18,6 +18,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model import rowkeys
 from garage_lite.core.model.file_paths import key_text
 from garage_lite.core.model.rowkeys import Table, after_prefix, table_of
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.blobs import Blobs, read_ahead
 from garage_lite.services.backup.repository.tables import Chunk, Row, read_chunk
@@ -69,8 +70,9 @@ class LostRows(NamedTuple):
             f'"{key_text(rowkeys.object_name_of(row))}"' if row.startswith(prefix) else otherwise
             for row, otherwise in ((self.first, "the first key"), (self.end, "the last key"))
         )
-        return (
-            f"Objects from {first} to {last} may be missing, out of date or deleted: {self.cause}."
+        return said(
+            t"Objects from {first:message} to {last:message} may be missing, out of date or"
+            t" deleted: {self.cause:message}."
         )
 
 

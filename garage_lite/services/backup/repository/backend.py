@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Final, Protocol, runtime_checkable
 
 from garage_lite.core.ports import Buffer
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.services.backup.errors import BackupFailed as BackupFailed
 
 ROOT: Final = "garage-lite-backup"
@@ -41,8 +41,12 @@ class FilesLost(BackupFailed):
     """A file was removed or changed at the destination while a job was writing there."""
 
     def __init__(self, address: str) -> None:
-        text = "{address} has lost or changed files during the run. Check its disk."
-        super().__init__(coded("backup.files_lost", text, address=address))
+        super().__init__(
+            coded(
+                "backup.files_lost",
+                t"{address} has lost or changed files during the run. Check its disk.",
+            )
+        )
 
 
 class WrongPassphrase(BackupFailed):

@@ -40,6 +40,7 @@ from garage_lite.core.limits import (
 )
 from garage_lite.core.store.password_hash import between_slow_hashes, is_hashing
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.host import InThread
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import (
@@ -374,8 +375,8 @@ class Blobs:
     async def describe_damage(self, blob: bytes) -> str:
         """Say why a blob could not be read."""
         for name, kind, *_ in await self.scratch.query(f"{_ALL_PLACES} WHERE blob = ?", blob):
-            return f"{pack.path_of(kind, name)} is damaged or altered"
-        return f"the file that held {blob.hex()[:16]} is missing or damaged"
+            return said(t"{pack.path_of(kind, name)} is damaged or altered")
+        return said(t"the file that held {blob.hex()[:16]} is missing or damaged")
 
     # --- the needed blobs
 

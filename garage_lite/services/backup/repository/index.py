@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import Any, Final
 
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.repository import pack
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
 from garage_lite.services.backup.repository.cache import GARBLED, Cache
@@ -154,7 +155,9 @@ class Index:
             async for files in backend.files(directory):
                 count += max(len(files), 1)
                 if count > FILES_MAX:
-                    raise BackupFailed(f"{backend.address} lists more files than a backup has.")
+                    raise BackupFailed(
+                        said(t"{backend.address} lists more files than a backup has.")
+                    )
                 await self._scratch.run(self._add_listed, directory, files)
         await self._scratch.write(self._apply_listing)
 

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol
 
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.errors import BackupInUse
 
 WAIT_SECONDS: Final = 30.0
@@ -63,7 +64,7 @@ class Readers:
                 while self._readers:
                     await self._changed.wait()
         except TimeoutError:
-            raise BackupInUse(f"{self._address} is being read.") from None
+            raise BackupInUse(said(t"{self._address} is being read.")) from None
         self._removals += 1
         try:
             yield

@@ -30,6 +30,7 @@ from blake3 import blake3
 
 from garage_lite.core.limits import KIB, MIB
 from garage_lite.core.model.mass_changes import Hold
+from garage_lite.core.text.message import templates_in, with_templates
 from garage_lite.services.backup.repository.backend import ROOT as ROOT
 from garage_lite.services.backup.repository.backend import ROOT_COPY as ROOT_COPY
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -51,6 +52,9 @@ KEY_FILE_BYTES_MAX: Final = KIB
 PADDING_BYTES: Final = 16 * KIB
 _LAST_MS: Final = 253_402_214_400_000
 """The last day of the year 9999, which is the last that can be shown."""
+_PROBLEM_TEMPLATES: Final = "problem_templates"
+"""The member of a stored generation's `history` by which its problems are translated. It is there
+because every release keeps unknown members of `history`, and rejects those of a generation."""
 _HASH: Final = re.compile("[0-9a-f]{64}")
 _VERSION: Final = re.compile(rb"garage-lite backup\nformat (\d{1,9})\n")
 _CHECKSUM: Final = re.compile(rb"^checksum [0-9a-f]{64}\n", re.MULTILINE)
@@ -191,7 +195,7 @@ def encode_key_file(root: Root, keys: Keys, random: Random) -> bytes:
 
 def encode_root(root: Root, keys: Keys, random: Random, padding: int = PADDING_BYTES) -> bytes:
     """Raises BackupFailed rather than return a file that could not be read again."""
-    body, encryption = json.dumps(asdict(root)).encode(), "none"
+    body, encryption = _encode_body(root), "none"
     assert decode_body(body) is not None, "the root is not valid"
     if keys.wrapped is not None:
         passes, memory_kib, salt, box = keys.wrapped
@@ -233,6 +237,20 @@ def open_root(sealed: SealedRoot, keys: Keys) -> Root | None:
     return decode_body(keys.open_message(box) or b"") if keys.is_encrypting else None
 
 
+def _encode_body(root: Root) -> bytes:
+    fields = asdict(root)
+    for each in fields["generations"]:
+        if templates := templates_in(each["problems"]):
+            each["history"][_PROBLEM_TEMPLATES] = templates
+    return json.dumps(fields).encode()
+
+
+def _with_problem_templates(generation: Generation) -> Generation:
+    history = dict(generation.history)
+    problems = with_templates(generation.problems, history.pop(_PROBLEM_TEMPLATES, None))
+    return replace(generation, problems=problems, history=history)
+
+
 def decode_body(body: bytes) -> Root | None:
     """Return None unless it is the JSON of a valid root."""
     try:
@@ -248,7 +266,9 @@ def decode_body(body: bytes) -> Root | None:
     except ValueError, TypeError, KeyError, RecursionError:
         return None
     is_valid = _are(str, [root.id, *owner]) and _are_numbers(root.sequence) and retention.is_valid
-    return root if is_valid and all(map(is_valid_generation, generations)) else None
+    if not (is_valid and all(map(is_valid_generation, generations))):
+        return None
+    return replace(root, generations=tuple(map(_with_problem_templates, generations)))
 
 
 def _are(kind: type, values: object) -> bool:

@@ -18,6 +18,7 @@ lazy import sqlite3
 from garage_lite.core import optional
 from garage_lite.core.health.disks import DiskState
 from garage_lite.core.limits import BACKUP_SCRATCH_BYTES, BACKUP_SQLITE_BYTES, KIB
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.host import InThread, threads
 from garage_lite.services.backup.repository.backend import BackupFailed
 lazy from garage_lite.core.disk.monitor import Disk
@@ -35,8 +36,10 @@ class ScratchFailed(BackupFailed):
 
     def __init__(self, cause: str = "", is_damage: bool = False) -> None:
         super().__init__(
-            f"The temporary file of the backup can't be written ({cause}). Free some space"
-            " in /var/tmp, or set TMPDIR to another folder."
+            said(
+                t"The temporary file of the backup can't be written ({cause}). Free some space in"
+                t" /var/tmp, or set TMPDIR to another folder."
+            )
         )
         self.cause, self.is_damage = cause, is_damage
 

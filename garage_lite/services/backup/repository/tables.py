@@ -33,6 +33,7 @@ from typing import Any, Final, NamedTuple
 import msgpack
 
 from garage_lite.core.limits import KIB, MIB
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.repository.backend import BackupDamaged
 from garage_lite.services.backup.repository.blobs import Blobs, BlobWriter, read_ahead
 from garage_lite.services.backup.repository.pack import Kind
@@ -153,7 +154,7 @@ async def _read_rows(blobs: Blobs, blob: bytes | None) -> dict[bytes, Any]:
     if blob is None:
         return {}
     if (rows := await blobs.run(decode_rows, await blobs.read_metadata(blob))) is None:
-        raise BackupDamaged(f"the rows in {blob.hex()[:16]} are not valid")
+        raise BackupDamaged(said(t"the rows in {blob.hex()[:16]} are not valid"))
     return rows
 
 

@@ -30,6 +30,7 @@ from garage_lite.core.health.backups import IS_TRIAL, SECRETS_NAME, TRIAL_MARKER
 from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.identity import PUBLIC_NAME, SECRET_NAME, SEED_BYTES, key_from_seed
 from garage_lite.core.store.keyring.key_file import decode_key_file
+from garage_lite.core.text.message import joined, said
 from garage_lite.core.text.normalize import decode_text
 from garage_lite.services.backup.host import Host, is_within, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -196,8 +197,11 @@ def _refuse_peers(host: Host, table: Table, config_file: str, former_secret: str
         found.insert(0, "the old cluster's rpc_secret")
     if found:
         raise BackupFailed(
-            f"A cluster's backup is restored as a new cluster of one node, but {config_file} has"
-            f" {' and '.join(found)}. Change that file, or move it away. Nothing was changed."
+            said(
+                t"A cluster's backup is restored as a new cluster of one node, but {config_file}"
+                t" has {joined(found, ' and ')}. Change that file, or move it away. Nothing"
+                t" was changed."
+            )
         )
 
 

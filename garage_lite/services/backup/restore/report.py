@@ -16,6 +16,7 @@ from garage_lite.core.model.rowkeys import Table, table_of
 from garage_lite.core.ports import Files, OpenMode
 from garage_lite.core.table.doctor import BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.text.plurals import format_count
 from garage_lite.services.backup.host import Host
@@ -93,12 +94,12 @@ class RestoreReport:
 
     def losses(self, missing_values: int, now_ms: int) -> list[Loss]:
         """Return the node's loss, except missing blocks, which it finds by itself."""
-        values = f"small objects or K2V items that the backup lacked: {missing_values}"
+        values = said(t"small objects or K2V items that the backup lacked: {missing_values}")
         details = [*[values] * bool(missing_values), *self._totals(), *self._lost_rows]
         if not details:
             return []
         if self._written:
-            details.insert(1, f"{self.path} names everything that the restore lacked.")
+            details.insert(1, said(t"{self.path} names everything that the restore lacked."))
         names, count = tuple(self._objects), self._unreadable
         return [Loss(LossKind.ROWS_LOST, now_ms, tuple(details), names, count, is_final=True)]
 

@@ -38,6 +38,7 @@ from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.limits import LOG_FILE_BYTES, MIB
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.specs import SUFFIX_BYTES
+from garage_lite.core.text.message import said, without_period
 from garage_lite.node import METALOG, RESTORE_MARKER
 from garage_lite.services.backup.check.verify import check_generation
 from garage_lite.services.backup.errors import VERIFY_ADVICE
@@ -154,8 +155,11 @@ async def restore(
             if counts.first_missing and missing > generation.lost_blocks and not partial:
                 cause = await repository.blobs.describe_damage(counts.first_missing)
                 raise DataMissing(
-                    f"The backup in {location.address} is damaged: {cause} (blocks affected:"
-                    f" {missing}). The node will not start until a restore has finished.",
+                    said(
+                        t"The backup in {location.address} is damaged: {cause:message} (blocks"
+                        t" affected: {missing}). The node will not start until a restore has"
+                        t" finished."
+                    ),
                     _PARTIAL,
                 )
             lost = filling.lacking.losses(counts.missing_values, host.clock.now_ms())
@@ -183,22 +187,31 @@ async def _check_backup(
     found = await reader_of(repository, generation).survey()
     is_small = repository.location.is_folder and generation.size <= READ_FIRST_BYTES_MAX
     if found.lost:
-        cause = f"a part of its metadata can't be read. {next(found.describe_lost()).rstrip('.')}"
+        cause = said(
+            t"a part of its metadata can't be read."
+            t" {without_period(next(found.describe_lost())):message}"
+        )
     elif not is_resumed and (not found.is_conclusive or (is_small and not partial)):
         damage = await check_generation(repository, generation, report)
         if damage.metadata:
             raise BackupDamaged(damage.named[0])
-        cause = f"{damage.named[0]} (blocks affected: {damage.blocks})" if damage.blocks else ""
-    elif found.absent:
         cause = (
-            f"{await blobs.describe_damage(found.first_absent)} (blocks affected: {found.absent})"
+            said(t"{damage.named[0]:message} (blocks affected: {damage.blocks})")
+            if damage.blocks
+            else ""
+        )
+    elif found.absent:
+        cause = said(
+            t"{await blobs.describe_damage(found.first_absent):message} (blocks affected:"
+            t" {found.absent})"
         )
     else:
         cause = ""
     if cause and not partial:
         address = repository.location.address
         raise DataMissing(
-            f"The backup in {address} is damaged: {cause}. Nothing was changed.", _PARTIAL
+            said(t"The backup in {address} is damaged: {cause:message}. Nothing was changed."),
+            _PARTIAL,
         )
     return found
 
@@ -213,21 +226,27 @@ def _unusable(repository: Repository, cause: str) -> BackupFailed:
     address = repository.location.address
     if len(repository.root.generations) > 1:
         return BackupFailed(
-            f"The backup in {address} can't be restored: {cause}. Nothing was changed. Choose"
-            " another generation with --to."
+            said(
+                t"The backup in {address} can't be restored: {cause:message}. Nothing was changed."
+                t" Choose another generation with --to."
+            )
         )
-    return BackupFailed(f"The backup in {address} can't be restored: {cause}. Nothing was changed.")
+    return BackupFailed(
+        said(t"The backup in {address} can't be restored: {cause:message}. Nothing was changed.")
+    )
 
 
 def _interrupted(error: OSError | GarageLiteError, has_begun: bool) -> BackupFailed:
     if isinstance(error, GarageLiteError):
-        cause = error.message.rstrip(".")
+        cause = without_period(error.message)
     elif error.errno in NO_SPACE_ERRNOS:
         cause = "the node's disk is full"
     else:
-        cause = f"{error.filename}: {error.strerror}" if error.filename else str(error)
+        cause = (
+            said(t"{error.filename}: {error.strerror:message}") if error.filename else str(error)
+        )
     then = " The node will not start until a restore has finished: run it again." * has_begun
-    return BackupFailed(f"The restore failed: {cause}.{then}")
+    return BackupFailed(said(t"The restore failed: {cause:message}.{then:message}"))
 
 
 class _Target:
@@ -264,7 +283,7 @@ class _Target:
         plan = self._plan
         for directory in (plan.metadata_dir, *self._data_paths):
             if backup.is_folder and is_within(directory, self._host.resolve(backup.address)):
-                raise BackupFailed(f"{directory} is inside the backup. Choose another place.")
+                raise BackupFailed(said(t"{directory} is inside the backup. Choose another place."))
         for directory in list(self._unlocked):
             if self._files.exists(f"{directory}/lock"):
                 self._lock(directory)
@@ -327,8 +346,10 @@ class _Target:
         ):
             if needed > available:
                 raise BackupFailed(
-                    f"The restore needs {format_size(needed)} for {path}, but only"
-                    f" {format_size(available)} is free. Nothing was changed."
+                    said(
+                        t"The restore needs {format_size(needed)} for {path}, but only"
+                        t" {format_size(available)} is free. Nothing was changed."
+                    )
                 )
 
     def _make_directory(self, path: str) -> None:

@@ -35,7 +35,7 @@ from garage_lite.core.limits import (
     BLOCKS_IN_FLIGHT_PER_REQUEST,
     BODY_BYTES_KEPT,
 )
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import said, shortened
 from garage_lite.node import Node
 from garage_lite.services.backup.host import Host, import_in_thread
 from garage_lite.services.backup.location import FolderDisk, Location, normal_address
@@ -86,8 +86,10 @@ class Destinations:
         found = self.record.find(address) or self.record.find(normal_address(address))
         if found is None:
             raise InvalidArgument(
-                f"No backups into {normal_address(address)[:300]} are scheduled."
-                " `garage-lite backup status` shows the destinations."
+                said(
+                    t"No backups into {normal_address(address)[:300]} are scheduled. `garage-lite"
+                    t" backup status` shows the destinations."
+                )
             )
         return found
 
@@ -173,8 +175,10 @@ class Destinations:
         schedule = self.scheduled(address)
         if schedule.is_encrypted and self.secrets.of(schedule.address).passphrase is None:
             raise InvalidArgument(
-                f"This node no longer has the passphrase of the backup in {schedule.address}. Set"
-                " the schedule again, with the passphrase."
+                said(
+                    t"This node no longer has the passphrase of the backup in {schedule.address}."
+                    t" Set the schedule again, with the passphrase."
+                )
             )
         return self.location_of(schedule)
 

@@ -14,6 +14,7 @@ from typing import Final
 from garage_lite.core.cluster.block.backups import Keep, Names
 from garage_lite.core.health.backups import Progress
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.errors import BackupInUse
 from garage_lite.services.backup.host import import_in_thread
@@ -180,7 +181,7 @@ class Dispatcher:
         commands = (each for each in self._others if each.kind is Kind.COMMAND)
         if address and any(each is not claim and each.address == address for each in commands):
             raise BackupInUse(
-                f"{address} is in use by another backup. Try again when that has finished."
+                said(t"{address} is in use by another backup. Try again when that has finished.")
             )
         claim.address = address
         self.dispatch()

@@ -19,7 +19,7 @@ from garage_lite.core.health.backups import (
     Progress,
     Verification,
 )
-from garage_lite.core.text.coded import code_of, shortened, with_code
+from garage_lite.core.text.message import code_of, joined, said, shortened, with_code
 from garage_lite.services.backup.repository.backend import BackupFailed, DestinationFull
 from garage_lite.services.backup.schedule.destinations import MESSAGE_CHARS_MAX, Destinations
 lazy from garage_lite.services.backup.check.repair import VerifyLater
@@ -57,7 +57,7 @@ async def back_up(
     if found := root.generations[0].problems:
         # The message is shortened, so the advice goes before the names of the objects.
         problems = sorted(found, key=lambda each: code_of(each) == "backup.incomplete_object")
-        text = f"The backup is incomplete. {'; '.join(problems)}"
+        text = said(t"The backup is incomplete. {joined(problems, '; ')}")
         codes = " ".join(sorted({code for each in found if (code := code_of(each))}))
         raise Incomplete(with_code(text, INCOMPLETE, problems=codes))
     if (last := schedule.verification) and last.error is not None and not last.is_sample:

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from garage_lite.core.errors import GarageLiteError, InvalidArgument
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening.connect import claim_repository, describe
@@ -29,10 +30,10 @@ PASSPHRASE_CHARS_MAX: Final = 1024
 def _check(location: Location, passphrase: str, is_encrypted: bool) -> None:
     if not is_encrypted:
         raise InvalidArgument(
-            f"The backup in {location.address} is not encrypted, so it has no passphrase."
+            said(t"The backup in {location.address} is not encrypted, so it has no passphrase.")
         )
     if not 0 < len(passphrase) <= PASSPHRASE_CHARS_MAX:
-        raise InvalidArgument(f"A passphrase has 1 to {PASSPHRASE_CHARS_MAX} characters.")
+        raise InvalidArgument(said(t"A passphrase has 1 to {PASSPHRASE_CHARS_MAX} characters."))
 
 
 async def visitor(host: Host, location: Location) -> Claimant:
@@ -55,8 +56,10 @@ async def change_without_node(
             await repository.change_passphrase(passphrase)
         except BackupFailed as error:
             raise BackupFailed(
-                f"{error.message} The change has not finished: keep both passphrases, and repeat"
-                " it with the one that opens the backup."
+                said(
+                    t"{error.message:message} The change has not finished: keep both passphrases,"
+                    t" and repeat it with the one that opens the backup."
+                )
             ) from error
 
 
@@ -76,8 +79,10 @@ async def change_on_node(known: Destinations, address: str, typed: str, is_gener
             await repository.change_passphrase(passphrase)
         except GarageLiteError as error:
             raise BackupFailed(
-                f"{error.message} The next backup finishes the change. Keep both passphrases until"
-                " then."
+                said(
+                    t"{error.message:message} The next backup finishes the change. Keep both"
+                    t" passphrases until then."
+                )
             ) from error
     directory = node.config.metadata_dir
     await metadata_disk(node).run(remember_root, host, directory, address, repository.seen)

@@ -23,7 +23,7 @@ from garage_lite.core.health.backups import (
     Progress,
 )
 from garage_lite.core.health.losses import LossKind
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import shortened
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.scheduler import POLL_SECONDS
 from garage_lite.services.backup.due import SAMPLE_SECONDS, is_checked, is_run_due, is_sample_due

@@ -30,7 +30,7 @@ from garage_lite.core.health.backups import (
     ScheduleOptions,
 )
 from garage_lite.core.health.disks import DiskEvent
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import joined, said, with_code
 from garage_lite.node import Node
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.check.repair import VerifyLater
@@ -100,7 +100,7 @@ def check_request(address: str, interval_s: int | None, options: ScheduleOptions
         *(options.credentials or ())[:2],
     )
     if any(len(text or "") > _TEXT_CHARS_MAX for text in texts):
-        raise InvalidArgument(f"A setting is longer than {_TEXT_CHARS_MAX} characters.")
+        raise InvalidArgument(said(t"A setting is longer than {_TEXT_CHARS_MAX} characters."))
     if options.passphrase == "":
         raise InvalidArgument("The passphrase must not be empty.")
     return address
@@ -123,7 +123,10 @@ def changed_retention(root: Root | None, changes: Mapping[str, int]) -> Retentio
     retention = (Retention() if root is None else root.retention)._replace(**changes)
     if not retention.is_valid:
         raise InvalidArgument(
-            f"A backup keeps at least the last generation, and at most {COUNT_MAX} of each kind."
+            said(
+                t"A backup keeps at least the last generation, and at most {COUNT_MAX} of each"
+                t" kind."
+            )
         )
     return retention
 
@@ -168,7 +171,7 @@ class Destination:
             raise PassphraseRequired(error.message) from error
         if found.root is None:
             raise PassphraseRequired(
-                f"The backup in {found.address} is encrypted, and its passphrase is needed."
+                said(t"The backup in {found.address} is encrypted, and its passphrase is needed.")
             )
         return found
 
@@ -230,12 +233,16 @@ class Destination:
         except NoBackup as error:
             if self._location.is_folder:
                 raise BackupFailed(
-                    f"The backup folder {address} is missing or empty. Connect and mount its disk."
-                    " For a new disk, set the schedule again."
+                    said(
+                        t"The backup folder {address} is missing or empty. Connect and mount its"
+                        t" disk. For a new disk, set the schedule again."
+                    )
                 ) from error
             raise needs_force(
-                f"The backup in {address} is gone: its files were deleted there. Get them"
-                " back if you can. To start a new backup, set the schedule again with --force."
+                said(
+                    t"The backup in {address} is gone: its files were deleted there. Get them back"
+                    t" if you can. To start a new backup, set the schedule again with --force."
+                )
             ) from error
 
     async def set_retention(self, retention: tuple[int, ...]) -> Root:
@@ -302,13 +309,15 @@ class Destination:
             await note_damaged(found.root.id, found.damaged)
         if count := found.damage.count:
             then = "The next backup repairs it." if found.is_noted else "Check its disk."
-            message = f"The backup is damaged (files or blocks affected: {count}). {then}"
+            message = said(
+                t"The backup is damaged (files or blocks affected: {count}). {then:message}"
+            )
             return Finding(message, True)
         if passes[0].position is None and passes[0].is_clean:
             self._note(DiskEvent.SCRUB_FINISHED)
         if found.problems and not sample:
-            return Finding(f"The backup is incomplete. {found.problems[0]}.", False)
-        advice = with_code(" ".join(found.advice), OLDER_DAMAGE)
+            return Finding(said(t"The backup is incomplete. {found.problems[0]:message}."), False)
+        advice = with_code(joined(found.advice), OLDER_DAMAGE)
         return Finding(advice, False) if advice else None
 
     def _log_outage(self, cause: str) -> None:

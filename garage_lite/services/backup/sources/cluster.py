@@ -40,7 +40,7 @@ from garage_lite.core.table.read_merge import MergedRead, ReadResponse, merge_re
 from garage_lite.core.table.schema import is_catalog, is_local
 from garage_lite.core.table.specs import bloom_prefix_of
 from garage_lite.core.tasks import CONCURRENCY_MAX, gather_or_cancel
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.node import Node
 from garage_lite.services.backup.history import ADVICE, own_losses
 from garage_lite.services.backup.host import InThread
@@ -107,15 +107,18 @@ class ClusterSource(LocalSource):
         problems += self._own_losses
         problems += [
             with_code(
-                f"Node {member.hex()[:16]} has a loss that is not accepted yet. {ADVICE}",
+                said(
+                    t"Node {member.hex()[:16]} has a loss that is not accepted yet."
+                    t" {ADVICE:message}"
+                ),
                 "backup.member_loss",
             )
             for member in sorted(self._with_losses)
         ]
         if self._lacked_replicas:
-            text = (
-                "Too few nodes were reachable to find every acknowledged write in the consistency"
-                f" mode {node.config.consistency_mode}. Start the nodes that are offline"
+            text = said(
+                t"Too few nodes were reachable to find every acknowledged write in the consistency"
+                t" mode {node.config.consistency_mode}. Start the nodes that are offline"
             )
             problems.append(with_code(text, "backup.too_few_nodes"))
         return self._origin(parts.history.describe(0, self._losses())[0], problems)
@@ -188,8 +191,10 @@ class ClusterSource(LocalSource):
             except NodeError as error:
                 if (seconds := next(pauses, None)) is None:
                     raise BackupFailed(
-                        f"The cluster's metadata can't be read ({error.message}). See"
-                        " `garage-lite status` for nodes that are offline."
+                        said(
+                            t"The cluster's metadata can't be read ({error.message}). See"
+                            t" `garage-lite status` for nodes that are offline."
+                        )
                     ) from error
             await asyncio.sleep(seconds)
 
@@ -210,6 +215,8 @@ class ClusterSource(LocalSource):
             try:
                 return await self._node.storage.blocks.get_stored(block)
             except DiskUnavailable as error:
-                raise BackupFailed(f"A block can't be read: {error.message}") from error
+                raise BackupFailed(
+                    said(t"A block can't be read: {error.message:message}")
+                ) from error
             except StorageFailed, Unavailable:
                 return None

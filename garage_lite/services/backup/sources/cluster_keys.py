@@ -19,7 +19,7 @@ from garage_lite.core.store.keyring.key_file import (
     read_key_file,
 )
 from garage_lite.core.store.keyring.records import KeyRecord
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import BackupFailed
 
@@ -35,7 +35,9 @@ def collect_keys(
     path = config.cluster_key_paths[0]
     problems: list[str] = [
         with_code(
-            f"Cluster key {record.id} can't be read from {path}, and encrypted objects need it",
+            said(
+                t"Cluster key {record.id} can't be read from {path}, and encrypted objects need it"
+            ),
             "backup.key_unreadable",
         )
         for record in records
@@ -48,6 +50,8 @@ def restored_key_file(host: Host, path: str, saved: bytes) -> bytes:
     """Return a key file with the saved keys and those already in `path`. Raises BackupFailed."""
     keys, problem = read_key_file(host.files, path)
     if problem:
-        raise BackupFailed(f"{problem} Move it away and keep it. Nothing was changed.")
+        raise BackupFailed(
+            said(t"{problem:message} Move it away and keep it. Nothing was changed.")
+        )
     keys.add(decode_key_file(saved, path).keys.secrets())
     return encode_key_file(keys)

@@ -17,6 +17,7 @@ from garage_lite.core.errors import DiskUnavailable, GarageLiteError, StorageFai
 from garage_lite.core.health.disks import DiskRole
 from garage_lite.core.ids import BlockHash
 from garage_lite.core.limits import BACKUP_FILTER_BYTES
+from garage_lite.core.text.message import said
 from garage_lite.node import Node
 from garage_lite.services.backup.history import NodeHistory, ancestry_of
 from garage_lite.services.backup.host import Host, InThread, threads
@@ -142,7 +143,7 @@ class _RunningNode(SnapshotSource):
         try:
             return await files.get_stored(block)
         except DiskUnavailable as error:
-            raise BackupFailed(f"A block can't be read: {error.message}") from error
+            raise BackupFailed(said(t"A block can't be read: {error.message:message}")) from error
         except StorageFailed as error:
             await self._run(fail_if_denied, error)
             if files.is_indexing:  # it may not be lost

@@ -25,6 +25,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.health.backups import SECRETS_NAME
 from garage_lite.core.limits import KIB
 from garage_lite.core.net.rpc.identity import SECRET_NAME, NodeKey
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.host import Host, parent_of
 from garage_lite.services.backup.repository.backend import BackupFailed
 
@@ -95,11 +96,13 @@ def _read(host: Host, path: str, *, required: bool = False) -> bytes | None:
     try:
         content = read_whole(host.files, path, _FILE_BYTES_MAX + 1)
     except OSError as error:
-        raise BackupFailed(f"The node can't read {path}: {error.strerror}.") from error
+        raise BackupFailed(
+            said(t"The node can't read {path}: {error.strerror:message}.")
+        ) from error
     if content is None and required:
-        raise BackupFailed(f"{path} belongs to the node's settings, but it no longer exists.")
+        raise BackupFailed(said(t"{path} belongs to the node's settings, but it no longer exists."))
     if content is not None and len(content) > _FILE_BYTES_MAX:
-        raise BackupFailed(f"{path} is larger than the {_FILE_BYTES_MAX // KIB} KiB allowed.")
+        raise BackupFailed(said(t"{path} is larger than the {_FILE_BYTES_MAX // KIB} KiB allowed."))
     return content
 
 
@@ -112,4 +115,6 @@ def _without_sessions(account: bytes | None) -> bytes | None:
         kept.pop("remembered", None)
         return json.dumps(kept).encode()
     except (ValueError, TypeError) as error:
-        raise BackupFailed(f"The console's {ACCOUNT_NAME} is damaged: {error}.") from error
+        raise BackupFailed(
+            said(t"The console's {ACCOUNT_NAME} is damaged: {error:message}.")
+        ) from error

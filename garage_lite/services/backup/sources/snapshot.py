@@ -14,6 +14,7 @@ from garage_lite.core.disk.fs.foreign import own_names
 from garage_lite.core.disk.lsm.recovery import remove_snapshot
 from garage_lite.core.errors import DiskFull
 from garage_lite.core.migrations.backups import UNNUMBERED_SNAPSHOT
+from garage_lite.core.text.message import said
 from garage_lite.node import Node
 from garage_lite.services.backup.host import Host, InThread
 from garage_lite.services.backup.repository.backend import BackupFailed
@@ -49,8 +50,10 @@ class Snapshot:
             return await self._node.metadata.snapshot(self._name, directory, for_backup=True)
         except DiskFull as error:
             raise BackupFailed(
-                f"The disk of {directory} has no room for a snapshot. Free some space, or stop the"
-                " node and back it up then."
+                said(
+                    t"The disk of {directory} has no room for a snapshot. Free some space, or stop"
+                    t" the node and back it up then."
+                )
             ) from error
 
     def discard(self) -> None:

@@ -63,7 +63,7 @@ from garage_lite.core.store.keyring.records import KeyRecord, stored_records
 from garage_lite.core.store.mass_changes import open_changes
 from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.node import METALOG, refuse_unfinished_restore
 from garage_lite.services.backup.history import (
     UNREADABLE_ADVICE,
@@ -256,7 +256,10 @@ class Metadata:
         self.rows = examine(host.files, directory, SUFFIX_BYTES, new_id, findings, cached, check)
         stack.callback(self.rows.close)
         self.damage = [
-            f"The node's metadata is damaged: {each.where.rpartition('/')[2]}: {each.text}"
+            said(
+                t"The node's metadata is damaged: {each.where.rpartition('/')[2]}:"
+                t" {each.text:message}"
+            )
             for each in findings.reported
             if each.severity is Severity.DAMAGE and each.check != REDUNDANCY_CHECK
         ][:PROBLEMS_MAX]
@@ -286,7 +289,7 @@ class Metadata:
         lacks a block without a reference, although its object needs it."""
         found = self._check("object", REFERENCE_CHECK)
         problems: list[str] = [
-            with_code(f"Incomplete object: {name} ({text})", "backup.incomplete_object")
+            with_code(said(t"Incomplete object: {name} ({text})"), "backup.incomplete_object")
             for name, text in found.items()
         ]
         if found and self._check(REFERENCE_CHECK):
@@ -453,7 +456,7 @@ def _explaining_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise BackupFailed(f"Can't read the node's files: {error}.") from error
+        raise BackupFailed(said(t"Can't read the node's files: {error:message}.")) from error
 
 
 def fail_if_denied(error: StorageFailed) -> None:
@@ -485,14 +488,16 @@ def _used_directories(host: Host, config: Config, rows: ExaminedStore) -> list[D
     found = StoppedDirectories(host.files, [each.path for each in config.data_dir], rows.get)
     if absent := found.paths(Presence.ABSENT):
         raise BackupFailed(
-            f"{absent[0]} is missing, so the backup would be incomplete. Is its disk mounted?"
+            said(t"{absent[0]} is missing, so the backup would be incomplete. Is its disk mounted?")
         )
     used = [each for each in config.data_dir if found.presence[each.path] is not Presence.EMPTIED]
     for directory in used:
         if not (read_whole(host.files, f"{directory.path}/{MARKER_NAME}", KIB) or b"").strip():
             raise BackupFailed(
-                f"{directory.path} is not one of the node's data directories yet. Is its disk"
-                " mounted? If it is new, start the node first."
+                said(
+                    t"{directory.path} is not one of the node's data directories yet. Is its disk"
+                    t" mounted? If it is new, start the node first."
+                )
             )
     return used
 

@@ -13,6 +13,7 @@ from garage_lite.core.errors import IncompleteBody
 from garage_lite.core.optional import tune_socket
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.failures import FAILURES
 from garage_lite.services.transfer.client.errors import Stalled, Truncated, Unreachable
 
@@ -51,7 +52,7 @@ class Upload(aiohttp.Payload):
     async def write(self, writer: AbstractStreamWriter) -> None:
         if self._sender is not None or self._stopped:
             # aiohttp repeats a PUT whose connection broke, but the chunks are used up.
-            self.failure = self.failure or Unreachable(f"{self._host} closed the connection.")
+            self.failure = self.failure or Unreachable(said(t"{self._host} closed the connection."))
             raise self.failure
         self._sender = asyncio.current_task()
         transport = getattr(writer, "transport", None)
@@ -62,7 +63,7 @@ class Upload(aiohttp.Payload):
                 async with asyncio.timeout(self._stall_s):
                     await writer.write(piece)
             except TimeoutError:
-                self.failure = Stalled(f"{self._host} stopped accepting data.")
+                self.failure = Stalled(said(t"{self._host} stopped accepting data."))
                 raise self.failure from None
 
     async def stop(self) -> None:
@@ -87,7 +88,7 @@ class Upload(aiohttp.Payload):
                     else:
                         last = piece
             if left:
-                raise IncompleteBody(f"The content does not have {self._length} bytes.")
+                raise IncompleteBody(said(t"The content does not have {self._length} bytes."))
         except Exception as error:
             self.failure = error
             raise
@@ -106,6 +107,10 @@ async def read_chunks(response: aiohttp.ClientResponse, host: str) -> AsyncItera
             received += len(chunk)
             yield chunk
     except TimeoutError as error:
-        raise Stalled(f"{host} stopped sending after {received} bytes of a response.") from error
+        raise Stalled(
+            said(t"{host} stopped sending after {received} bytes of a response.")
+        ) from error
     except FAILURES as error:
-        raise Truncated(f"The response of {host} was cut off after {received} bytes.") from error
+        raise Truncated(
+            said(t"The response of {host} was cut off after {received} bytes.")
+        ) from error

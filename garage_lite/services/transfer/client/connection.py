@@ -23,6 +23,7 @@ from yarl import URL
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.client import new_session
 from garage_lite.outgoing.failures import (
     FAILURES,
@@ -168,7 +169,7 @@ class Connection:
         async with await self._respond(request) as response:
             body = await self._read(response, XML_BYTES_MAX)
         if len(body) > XML_BYTES_MAX:
-            raise errors.ResponseTooLarge(f"{self._host} sent a document that is too large.")
+            raise errors.ResponseTooLarge(said(t"{self._host} sent a document that is too large."))
         # Some servers answer GetBucketLocation for any region, but no other request.
         # Locations in capitals, such as AWS's EU and R2's WEUR, are not valid in signatures.
         if "location" in request.query and not (found := location(body)).isupper():
@@ -179,9 +180,11 @@ class Connection:
         if start.startswith(b"<Error") and (fields := error_fields(body)):
             raise self._error(response, fields)
         if request.method != "GET" and start.lower().startswith((b"<!doctype html", b"<html")):
-            raise errors.NotS3(f"{self._host} responds with a web page instead of a confirmation.")
+            raise errors.NotS3(
+                said(t"{self._host} responds with a web page instead of a confirmation.")
+            )
         if request.method == "POST" and not start:
-            raise errors.Truncated(f"{self._host} did not finish its response.")
+            raise errors.Truncated(said(t"{self._host} did not finish its response."))
         return Reply(headers_of(response), body)
 
     async def _read(self, response: aiohttp.ClientResponse, limit: int) -> bytes:
@@ -194,7 +197,7 @@ class Connection:
                     if len(body) > limit:
                         break
         except TimeoutError as error:
-            raise errors.Stalled(f"{self._host} did not finish its response.") from error
+            raise errors.Stalled(said(t"{self._host} did not finish its response.")) from error
         return bytes(body)
 
     async def _respond(self, request: Request) -> aiohttp.ClientResponse:
@@ -296,14 +299,18 @@ class Connection:
         if 300 <= status < 400:
             target = headers.get("location") or (fields or {}).get("Endpoint") or "another address"
             return errors.Redirected(
-                f"{self._host} redirects to {quoted(target.partition('?')[0])}. Redirects are not"
-                " followed; use the address of the S3 API itself.",
+                said(
+                    t"{self._host} redirects to {quoted(target.partition('?')[0])}. Redirects are"
+                    t" not followed; use the address of the S3 API itself."
+                ),
                 status=status,
             )
         if fields is None and response.method != "HEAD" and status in (400, 401, 404, 405):
             return errors.NotS3(
-                f"{self._host} responds with status {status}, but not as an S3 server does. Check"
-                " the port, and whether the address needs http:// or https://.",
+                said(
+                    t"{self._host} responds with status {status}, but not as an S3 server does."
+                    t" Check the port, and whether the address needs http:// or https://."
+                ),
                 status=status,
             )
         theirs_ms = http_time_ms(headers.get("date", ""))

@@ -10,6 +10,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from garage_lite.core.errors import InvalidArgument
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import trim
 from garage_lite.services.transfer.client.errors import WrongRegion
 from garage_lite.services.transfer.client.providers import DEFAULT_REGION, OTHER, recognize
@@ -71,17 +72,21 @@ class Regions:
         """Raise WrongRegion if the owner named two regions."""
         if self._is_other(self._typed):
             raise WrongRegion(
-                f"The address is in the region {self.named}, but the region is set to"
-                f" {self._typed}. Correct one of them."
+                said(
+                    t"The address is in the region {self.named}, but the region is set to"
+                    t" {self._typed}. Correct one of them."
+                )
             )
 
     def check_bucket(self, bucket: str, reported: str) -> None:
         """Raise WrongRegion if the server reports the bucket in another region than the named."""
         if self._is_other(region := self.provider.normal_region(reported)):
             raise WrongRegion(
-                f"The bucket {bucket} is in the region {region}, not in {self.named}, so nothing is"
-                f" sent to it. Choose another bucket, or use {self.host_in(region)} with the region"
-                f" {region}."
+                said(
+                    t"The bucket {bucket} is in the region {region}, not in {self.named}, so"
+                    t" nothing is sent to it. Choose another bucket, or use {self.host_in(region)}"
+                    t" with the region {region}."
+                )
             )
 
 
@@ -105,7 +110,7 @@ class Endpoint:
     def __post_init__(self) -> None:
         url, path = split_url(self.url)
         if path:
-            raise InvalidArgument(f"The server's address must have no path. Use {url}.")
+            raise InvalidArgument(said(t"The server's address must have no path. Use {url}."))
         object.__setattr__(self, "url", url)
         if not re.fullmatch(r"[!-~]+", self.access_key_id):
             raise InvalidArgument("The access key ID is empty, or has spaces or non-ASCII letters.")

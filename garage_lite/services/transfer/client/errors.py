@@ -17,6 +17,7 @@ from __future__ import annotations
 from typing import ClassVar, Final
 
 from garage_lite.core.errors import Unavailable
+from garage_lite.core.text.message import from_template, said
 
 QUOTED_CHARACTERS_MAX: Final = 300
 
@@ -175,18 +176,19 @@ _BY_STATUS: Final[dict[int, type[RemoteError]]] = {
     501: Unsupported,
     507: RequestRejected,
 }
-_PHRASES: Final[dict[type[RemoteError], str]] = {
-    BadCredentials: "does not accept the access key or its secret",
-    BucketMissing: "has no such bucket",
-    Changed: "has a different object now",
-    ClockSkewed: "refuses the request because its clock and this node's clock differ",
-    Denied: "denies access",
-    Missing: "did not find it",
-    RequestRejected: "refuses the request",
-    ServerFailed: "failed to handle the request",
-    Throttled: "is throttling requests",
-    Unsupported: "does not support the request",
+_MESSAGES: Final[dict[type[RemoteError], str]] = {
+    BadCredentials: "{} does not accept the access key or its secret ({}).",
+    BucketMissing: "{} has no such bucket ({}).",
+    Changed: "{} has a different object now ({}).",
+    ClockSkewed: "{} refuses the request because its clock and this node's clock differ ({}).",
+    Denied: "{} denies access ({}).",
+    Missing: "{} did not find it ({}).",
+    RequestRejected: "{} refuses the request ({}).",
+    ServerFailed: "{} failed to handle the request ({}).",
+    Throttled: "{} is throttling requests ({}).",
+    Unsupported: "{} does not support the request ({}).",
 }
+"""The templates of the messages, for the host and the server's own words."""
 
 
 def quoted(text: str) -> str:
@@ -201,20 +203,24 @@ def error_of_response(
     """Classify an error response. `skewed` says that its Date is far from this node's time."""
     if code == "InvalidArgument" and "API port" in message:
         return NotS3(
-            f"{host} is MinIO's web console. Use the address of its S3 API, usually on port 9000,"
-            " without /browser or /login.",
+            said(
+                t"{host} is MinIO's web console. Use the address of its S3 API, usually on port"
+                t" 9000, without /browser or /login."
+            ),
             status=status,
         )
     if code == "InvalidObjectState":
         return Archived(
-            f"{host} keeps the object in archive storage ({code}). Restore it there first, for"
-            " example with aws s3api restore-object, and wait until that has finished.",
+            said(
+                t"{host} keeps the object in archive storage ({code}). Restore it there first, for"
+                t" example with aws s3api restore-object, and wait until that has finished."
+            ),
             status=status,
             code=code,
         )
     if code in _EXPIRED_CODES:
         return BadCredentials(
-            f"The temporary credentials for {host} have expired. Enter new ones.",
+            said(t"The temporary credentials for {host} have expired. Enter new ones."),
             status=status,
             code=code,
         )
@@ -233,7 +239,7 @@ def error_of_response(
         kind = Unsupported  # Backblaze B2 sends this with the status 400.
     detail = quoted(": ".join(filter(None, (code or f"status {status}", message.rstrip(".")))))
     return kind(
-        f"{host} {_PHRASES[kind]} ({detail}).",
+        from_template(_MESSAGES[kind], host, detail),
         status=status,
         code=code,
         retry_after_s=retry_after_s,

@@ -28,6 +28,7 @@ from typing import Final, NamedTuple, Self
 from aiohttp import ClientResponse
 
 from garage_lite.core.ports import Buffer, Clock
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.client import STALL_SECONDS
 from garage_lite.services.transfer.client import documents, errors
 from garage_lite.services.transfer.client.backoff import Backoff
@@ -75,11 +76,13 @@ class _LoopCheck:
     def advance(self, position: Mapping[str, str], entries: Sequence[object]) -> None:
         """Record a truncated page, and the query that continues it. Raises BadListing."""
         if not any(position.values()):
-            raise errors.BadListing(f"{self._host} truncates a listing without a way to continue.")
+            raise errors.BadListing(
+                said(t"{self._host} truncates a listing without a way to continue.")
+            )
         self._empty_pages = 0 if entries else self._empty_pages + 1
         repeated = position in self._positions or (entries and entries[-1] in self._pages)
         if repeated or self._empty_pages > EMPTY_PAGES_MAX:
-            raise errors.BadListing(f"{self._host} repeats the pages of a listing.")
+            raise errors.BadListing(said(t"{self._host} repeats the pages of a listing."))
         self._positions.append(position)
         self._pages.extend(entries[-1:])
 
@@ -113,8 +116,10 @@ class S3Client:
             yield
         except MalformedXml:
             raise errors.NotS3(
-                f"{self.endpoint.host} responds, but not as an S3 server does. Check that the"
-                " address is that of the S3 API and not of a web console."
+                said(
+                    t"{self.endpoint.host} responds, but not as an S3 server does. Check that the"
+                    t" address is that of the S3 API and not of a web console."
+                )
             ) from None
 
     async def _document(self, request: Request, root: str) -> Element:
@@ -178,7 +183,7 @@ class S3Client:
                     fresh.append(entry)
                     last = entry.key
                 elif entry.key != last and entry.key not in previous:
-                    raise errors.BadListing(f"{self.endpoint.host} lists keys out of order.")
+                    raise errors.BadListing(said(t"{self.endpoint.host} lists keys out of order."))
             if fresh:
                 yield fresh
             if not is_true(page.value("IsTruncated")):
@@ -222,7 +227,9 @@ class S3Client:
                 page = await self._page(bucket, query, "ListVersionsResult")
             except errors.NotS3:
                 await self._objects_page(bucket, prefix, "", "")
-                raise errors.Unsupported(f"{self.endpoint.host} cannot list versions.") from None
+                raise errors.Unsupported(
+                    said(t"{self.endpoint.host} cannot list versions.")
+                ) from None
             with self._parsing():
                 entries = documents.listed(page)
             if fresh := [each for each in entries if (each.key, each.version_id) not in previous]:
@@ -330,7 +337,9 @@ class S3Client:
                 raise
             return Reply({}, b"")
         if b"<ListBucketResult" in reply.body[:200]:
-            raise errors.Unsupported(f"{self.endpoint.host} does not support the setting {name}.")
+            raise errors.Unsupported(
+                said(t"{self.endpoint.host} does not support the setting {name}.")
+            )
         return reply
 
     async def put_subresource(
@@ -396,7 +405,7 @@ class S3Client:
 
     def _expect(self, head: Head, etag: str) -> Head:
         if etag and head.etag and head.etag != etag:  # The server ignored If-Match.
-            raise errors.Changed(f"The object on {self.endpoint.host} has changed.")
+            raise errors.Changed(said(t"The object on {self.endpoint.host} has changed."))
         return head
 
     @asynccontextmanager
@@ -426,7 +435,7 @@ class S3Client:
             head = self._expect(Head(headers_of(response)), etag)
             ranged = head.headers.get("content-range", "").startswith(f"bytes {start}-")
             if not ranged and (start or end not in (None, head.length)):
-                raise errors.Unsupported(f"{self.endpoint.host} ignores the requested range.")
+                raise errors.Unsupported(said(t"{self.endpoint.host} ignores the requested range."))
             yield Download(head, read_chunks(response, self.endpoint.host))
 
     async def get_tags(
@@ -460,7 +469,9 @@ class S3Client:
             if isinstance(request.body, AsyncGenerator):
                 await request.body.aclose()
         if not (etag := Head(reply.headers).etag):
-            raise errors.NotS3(f"{self.endpoint.host} did not confirm an upload with an ETag.")
+            raise errors.NotS3(
+                said(t"{self.endpoint.host} did not confirm an upload with an ETag.")
+            )
         return etag
 
     async def create_upload(self, bucket: str, key: str, headers: Mapping[str, str]) -> str:
@@ -468,7 +479,7 @@ class S3Client:
         request = Request("POST", bucket, key, {"uploads": ""}, headers)
         result = await self._document(request, "InitiateMultipartUploadResult")
         if not (upload_id := result.value("UploadId")):
-            raise errors.NotS3(f"{self.endpoint.host} returned no id for a multipart upload.")
+            raise errors.NotS3(said(t"{self.endpoint.host} returned no id for a multipart upload."))
         return upload_id
 
     async def put_part(

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from garage_lite.core.records import stored
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import shortened
 lazy from garage_lite.web.admin.api.imports import TransferCounts
 
 FAILURES_MAX: Final = 100

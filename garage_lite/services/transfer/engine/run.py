@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from garage_lite.core.tasks import cancel_and_wait
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.client.backoff import may_pass
 from garage_lite.services.transfer.engine.interfaces import (
     Destination,
@@ -239,9 +240,13 @@ class _Run:
                 await self._options.on_outcome(wanted[0], None)
             return
         if is_stable:
-            raise ObjectError(f"The object is not as the listing describes it. {cause}")
+            raise ObjectError(
+                said(t"The object is not as the listing describes it. {cause:message}")
+            )
         self._report.mark_retryable(self._bucket)
-        raise ObjectError(f"The object kept changing while it was being copied. {cause}")
+        raise ObjectError(
+            said(t"The object kept changing while it was being copied. {cause:message}")
+        )
 
     def _count_unchanged(self) -> None:
         if self._copied_earlier:

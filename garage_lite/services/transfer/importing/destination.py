@@ -36,7 +36,7 @@ from garage_lite.core.table.version_history import (
     newest_live_version,
     version_row_keys,
 )
-from garage_lite.core.text.coded import coded, with_code
+from garage_lite.core.text.message import coded, said, with_code
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,
     FatalError,
@@ -199,8 +199,10 @@ class LocalDestination:
         _check_key(key)
         if max(len(wanted), len(found)) > VERSIONS_PER_KEY_MAX:
             raise ObjectError(
-                f"The key has more than {VERSIONS_PER_KEY_MAX} versions. Import its current"
-                " version without --versions."
+                said(
+                    t"The key has more than {VERSIONS_PER_KEY_MAX} versions. Import its current"
+                    t" version without --versions."
+                )
             )
         current = await self._listed_version(found[0]) if found else None
         sizes = {entry.size for entry in wanted}  # A version of another size is no copy anyway.
@@ -297,7 +299,9 @@ class LocalDestination:
                 if entry.version_id is None or is_outage:
                     raise
                 was_unreachable = is_unreachable
-                first_failure = first_failure or type(error)(f"Version {entry.version_id}: {error}")
+                first_failure = first_failure or type(error)(
+                    said(t"Version {entry.version_id}: {error:message}")
+                )
                 # An earlier copy of this version is still the only one, and must stay.
                 duplicates = [here for here in duplicates if not is_copy_of(entry, here)]
             else:
@@ -395,7 +399,10 @@ def _check_key(key: str) -> None:
         raise ObjectError("The key is not valid UTF-8. Rename the object at the source.") from None
     if not is_storable_key(name):
         raise ObjectError(
-            f"The key is longer than {STORED_KEY_BYTES_MAX} bytes. Rename the object at the source."
+            said(
+                t"The key is longer than {STORED_KEY_BYTES_MAX} bytes. Rename the object at the"
+                t" source."
+            )
         )
 
 

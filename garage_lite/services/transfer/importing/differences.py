@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.core.limits import KIB, STORED_HEADERS_BYTES_MAX
 from garage_lite.core.model.object_lock.retention import lock_of
 from garage_lite.core.model.objects import STANDARD, STORAGE_CLASS_HEADER, ObjectVersion
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.engine.interfaces import Entry
 from garage_lite.web.s3.protocol.headers import STORED
 
@@ -51,13 +52,15 @@ def _of_headers(theirs: Mapping[str, str], ours: Mapping[str, str]) -> Iterator[
         if (theirs.get(name) or default).replace(" ", "") != ours.get(name, default).replace(
             " ", ""
         ):
-            yield f"The value of the header {name} is not supported, and was not kept."
+            yield said(t"The value of the header {name} is not supported, and was not kept.")
     if not theirs.get("content-type"):
         yield "The source reports no Content-Type, so the default one applies here."
     if any(name.startswith("x-amz-meta-") and name not in ours for name in theirs):
         yield (
-            "The largest user metadata was not kept, because the headers exceed"
-            f" {STORED_HEADERS_BYTES_MAX // KIB} KiB."
+            said(
+                t"The largest user metadata was not kept, because the headers exceed"
+                t" {STORED_HEADERS_BYTES_MAX // KIB} KiB."
+            )
         )
     if theirs.get("x-amz-missing-meta", "0") != "0":
         yield "Some user metadata was not kept, because the source cannot send it."

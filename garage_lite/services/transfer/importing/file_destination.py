@@ -33,7 +33,7 @@ from garage_lite.core.model.file_dates import FILE_DATE_HEADER
 from garage_lite.core.model.objects import IMPORTED, ObjectVersion
 from garage_lite.core.store.files.selection import parent_of, paths_to
 from garage_lite.core.store.objects.requests import PutRequest
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.privileged.folder_reader import SYSTEM
 from garage_lite.services.transfer.engine.interfaces import (
     Entry,

@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import Final
 
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import code_of, coded
+from garage_lite.core.text.message import code_of, coded
 from garage_lite.privileged.protocol import Refused
 from garage_lite.services.transfer.engine.interfaces import (
     FatalError,
@@ -75,8 +75,8 @@ class FolderImport(ImportSteps):
         except Refused as refused:
             why = coded(
                 "import.no_mount",
-                "The disk can't be read. Check it on a computer. ({why})",
-                why=refused.message,
+                t"The disk can't be read. Check it on a computer. ({refused.message:message})",
+                names="why",
             )
             # After a reboot, a USB disk may appear later than the node.
             raise (TemporaryError if self._is_resumed else FatalError)(why) from refused

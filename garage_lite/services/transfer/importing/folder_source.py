@@ -13,7 +13,7 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Final, NamedTuple
 
 from garage_lite.core.limits import KEY_BYTES_MAX, KIB, MIB
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.privileged.folder_reader import LOST, RENAMED, Handshake
 from garage_lite.services.transfer.engine.interfaces import (
     Content,
@@ -81,7 +81,7 @@ def require_readable(entry: Entry) -> None:
     problem = "!long" if len(entry.key.encode()) > KEY_BYTES_MAX else Stamp.of(entry).problem
     if problem is not None:
         why = problem.removeprefix("!")
-        unreadable = coded("import.unreadable", "It can't be read: {why}.", why=why)
+        unreadable = coded("import.unreadable", t"It can't be read: {why:message}.")
         raise ObjectError(_PROBLEMS.get(problem, unreadable))
 
 

@@ -24,7 +24,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.tasks import in_background
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of, joined, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.client import errors as remote
@@ -235,10 +235,9 @@ class ImportJob(ImportSteps):
                 await self._persist(partial(self._garage.take_the_rest, names))
                 self._keep_key_notes()
         if failed := [bucket for bucket in record.buckets if bucket.state is JobState.FAILED]:
-            others = (
-                f" {format_count(len(failed) - 1, 'more bucket')} failed." if failed[1:] else ""
-            )
-            raise FatalError(f"Bucket {failed[0].name}: {failed[0].error}{others}")
+            first, *others = failed
+            more = said(t"{format_count(len(others), 'more bucket')} failed.") if others else ""
+            raise FatalError(joined([said(t"Bucket {first.name}: {first.error:message}"), more]))
 
     def _source(self, name: str, versions: bool) -> RemoteSource:
         return RemoteSource(self._clients, name, versions, partial(self._report.add_note, name))
@@ -295,9 +294,9 @@ class ImportJob(ImportSteps):
             self._keep_key_notes()
         if not _has_key(context.access.catalog, bucket_id):
             command = f"garage-lite bucket allow {shlex.quote(name)} --key KEY --read --write"
-            message = (
-                "No access key has permissions for the bucket. Grant them on its Access tab in"
-                f" the console, or run: {command}"
+            message = said(
+                t"No access key has permissions for the bucket. Grant them on its Access tab in"
+                t" the console, or run: {command}"
             )
             self._record.set_notes(bucket, [*notes, (Kind.WARNING.value, message)])
 

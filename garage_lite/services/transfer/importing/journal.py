@@ -22,7 +22,7 @@ from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.monitored_files import run_on_disk
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import OpenMode
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.text.normalize import printable
 from garage_lite.services.transfer.engine.interfaces import Entry
 from garage_lite.services.transfer.importing.context import ImportContext
@@ -72,7 +72,9 @@ class Journal:
         if failure is None:
             return await self._append(f"{self._part}.copied", _digest(entry), _DIGESTS_BYTES_MAX)
         if entry.key.endswith("/") and Stamp.of(entry).problem:  # Its files were not listed.
-            failure = coded("import.whole_folder", "A whole folder is missing. {why}", why=failure)
+            failure = coded(
+                "import.whole_folder", t"A whole folder is missing. {failure:message}", names="why"
+            )
         self.record.count_cause(self._bucket, entry.key, failure)
         await self.add_line(entry.key, failure)
 

@@ -11,7 +11,7 @@ from garage_lite.context.node import NodeContext
 from garage_lite.context.services import NodeServices
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_outage
-from garage_lite.core.text.coded import code_of, coded
+from garage_lite.core.text.message import code_of, coded
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.privileged.protocol import Refused, Volume

@@ -11,6 +11,7 @@ from urllib.parse import unquote, urlsplit
 
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ports import Clock
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.discovery.reachability import is_local
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.backoff import Backoff
@@ -89,7 +90,9 @@ async def probe(context: ImportContext, typed: SourceAccess, wanted: Sequence[st
     except errors.RemoteError as error:
         raise InvalidArgument(error.message) from error
     except TimeoutError:
-        raise InvalidArgument(f"The source did not respond within {PROBE_SECONDS:g} s.") from None
+        raise InvalidArgument(
+            said(t"The source did not respond within {PROBE_SECONDS:g} s.")
+        ) from None
     return Found(access, found, not names)
 
 
@@ -126,7 +129,9 @@ async def _buckets(
             try:
                 await anext(client.list_objects(name, any_order=True), None)
             except (errors.Missing, errors.Denied, errors.RequestRejected) as error:
-                raise InvalidArgument(f"Bucket {errors.quoted(name)}: {error.message}") from error
+                raise InvalidArgument(
+                    said(t"Bucket {errors.quoted(name)}: {error.message:message}")
+                ) from error
         if names:
             return names
         try:
@@ -135,7 +140,10 @@ async def _buckets(
             raise
         except errors.Denied as error:
             raise InvalidArgument(
-                f"{error.message} If this key may not list all buckets, name the buckets to import."
+                said(
+                    t"{error.message:message} If this key may not list all buckets, name the"
+                    t" buckets to import."
+                )
             ) from error
     _check_count(found)
     return found
@@ -143,4 +151,4 @@ async def _buckets(
 
 def _check_count(names: Sequence[str]) -> None:
     if len(names) > BUCKETS_MAX:
-        raise InvalidArgument(f"One import copies at most {BUCKETS_MAX} buckets. Name fewer.")
+        raise InvalidArgument(said(t"One import copies at most {BUCKETS_MAX} buckets. Name fewer."))

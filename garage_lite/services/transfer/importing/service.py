@@ -26,7 +26,7 @@ from garage_lite.core.errors import (
 from garage_lite.core.migrations.jobs import import_record
 from garage_lite.core.model.confirmation import Confirmation
 from garage_lite.core.store.catalog.names import check_bucket_name
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
@@ -60,7 +60,9 @@ def _file_errors() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise StorageFailed(f"The state of the imports is not accessible: {error}") from error
+        raise StorageFailed(
+            said(t"The state of the imports is not accessible: {error:message}")
+        ) from error
 
 
 class Imports:
@@ -144,7 +146,7 @@ class Imports:
         """
         access, names, is_whole_source = await self.probe(typed, buckets)
         if not names and not access.admin_url:
-            raise InvalidArgument(f"{access.url} has no bucket that this access key can see.")
+            raise InvalidArgument(said(t"{access.url} has no bucket that this access key can see."))
         storage = self._context.storage
         record = ImportRecord(
             storage.entropy.token(8).hex(),
@@ -217,8 +219,10 @@ class Imports:
                 if running.has_settings_of(record) and self._folder in (None, access):
                     return running
                 raise NotAllowedHere(
-                    f"This node is already importing from {running.url}. Wait for that import to"
-                    " end, or cancel it."
+                    said(
+                        t"This node is already importing from {running.url}. Wait for that import"
+                        t" to end, or cancel it."
+                    )
                 )
             stamp = await self._context.storage.tables.timestamps.next_durable()
             record.confirmation = Confirmation(created_ms=record.started_ms, created_clock=stamp)
@@ -264,7 +268,7 @@ class Imports:
             estimate.update(record.report, clock.monotonic_ms())
 
         job = Job(
-            f"Import {record.id}",
+            said(t"Import {record.id}"),
             work.run,
             self._finish,
             progress=lambda: record.report.sum().progress_text(),

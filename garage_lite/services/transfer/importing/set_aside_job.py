@@ -33,7 +33,7 @@ from garage_lite.core.store.objects.presence import has_content
 from garage_lite.core.store.objects.requests import ANY, ImportOrigin, PutRequest, WriteCondition
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.table.version_history import decode_versions, newest_live_version
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.export.exporter import in_thread
 from garage_lite.services.export.offline import bucket_names
@@ -152,17 +152,20 @@ class SetAsideImport(ImportSteps):
     def _why_private(self, then: Bucket | None, now: Bucket | None, place: str) -> str | None:
         """Return a note if a bucket's files go to `place`, and None if they go back into it."""
         if now is None:
-            text = "The cluster lacks this bucket. Its files go to {place}, which is private."
-            return coded("import.place_gone", text, place=place)
-        if self._record.options.separate:
-            text = "The missing files go to {place}, which is private."
-            return coded("import.place_asked", text, place=place)
-        if _may_be_more_public(then, now):
-            text = (
-                "This bucket's public access has changed. The missing files go to {place}, which"
-                " is private."
+            return coded(
+                "import.place_gone",
+                t"The cluster lacks this bucket. Its files go to {place}, which is private.",
             )
-            return coded("import.place_public", text, place=place)
+        if self._record.options.separate:
+            return coded(
+                "import.place_asked", t"The missing files go to {place}, which is private."
+            )
+        if _may_be_more_public(then, now):
+            return coded(
+                "import.place_public",
+                t"This bucket's public access has changed. The missing files go to {place}, which"
+                t" is private.",
+            )
         return None
 
     async def _private_bucket(self, name: str) -> BucketId:
@@ -170,8 +173,12 @@ class SetAsideImport(ImportSteps):
         bucket_id = await self._local_bucket(name, with_bin=True)
         bucket = await self._context.access.catalog.confirmed_bucket(bucket_id)
         if _may_be_more_public(None, bucket):
-            text = "The bucket {name} has been made public. Make it private, and import again."
-            raise FatalError(coded("import.not_private", text, name=name))
+            raise FatalError(
+                coded(
+                    "import.not_private",
+                    t"The bucket {name} has been made public. Make it private, and import again.",
+                )
+            )
         return bucket_id
 
     def _private_name(self) -> str:

@@ -14,6 +14,7 @@ from garage_lite.core.model.object_lock.configuration import LockMode
 from garage_lite.core.model.object_lock.retention import Retention, VersionLock
 from garage_lite.core.model.tags import Tag, Tags
 from garage_lite.core.tasks import gather_or_cancel
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.documents import Listed, epoch_ms
 from garage_lite.services.transfer.client.s3 import Download, S3Client
@@ -152,11 +153,13 @@ class RemoteSource:
                 if error.status == 416:  # The object has become shorter.
                     raise ObjectChanged(error.message) from error
                 if _ASKS_FOR_KEY.search(error.message.partition("(")[2]):
-                    raise ObjectError(f"{error.message} {_CUSTOMER_KEY}") from error
+                    raise ObjectError(
+                        said(t"{error.message:message} {_CUSTOMER_KEY:message}")
+                    ) from error
                 raise
             except errors.Denied as error:
                 if type(error) is errors.Denied:  # Its subclasses name other causes.
-                    raise ObjectError(f"{error.message} {_DENIED}") from error
+                    raise ObjectError(said(t"{error.message:message} {_DENIED:message}")) from error
                 raise
 
     @contextlib.asynccontextmanager
@@ -273,7 +276,9 @@ class RemoteSource:
             except errors.BadCredentials:
                 raise
             except (errors.Denied, errors.Unsupported) as error:
-                raise ObjectError(f"The object's tags cannot be read: {error.message}") from error
+                raise ObjectError(
+                    said(t"The object's tags cannot be read: {error.message:message}")
+                ) from error
         return tuple(Tag(*pair) for pair in pairs)
 
     def _lock(self, entry: Entry, headers: Mapping[str, str]) -> VersionLock:

@@ -18,7 +18,7 @@ from garage_lite.core.model.rowkeys import after_prefix, object_prefix, timestam
 from garage_lite.core.store.keyring.keys import ClusterKeys
 from garage_lite.core.store.objects.sse_s3 import content_key
 from garage_lite.core.store.objects.writer import Storage
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, without_period
 from garage_lite.services.export.offline import Rows, StoredSource
 from garage_lite.services.export.source import DamagedEntry, Unreadable, entries
 from garage_lite.services.transfer.engine.interfaces import (
@@ -125,7 +125,9 @@ def require_decryptable(version: ObjectVersion) -> None:
 
 
 def _unreadable(why: str) -> ObjectError:
-    return ObjectError(coded("import.unreadable", "It can't be read: {why}.", why=why.rstrip(".")))
+    return ObjectError(
+        coded("import.unreadable", t"It can't be read: {without_period(why):message}.", names="why")
+    )
 
 
 def _entry(key: str, version: ObjectVersion) -> Entry:

@@ -11,6 +11,7 @@ from typing import Final
 from garage_lite.core.block.pacing import BandwidthSchedule, TokenBucket
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.ports import Buffer
+from garage_lite.core.text.message import said
 
 RATE_MIN: Final = 10_000
 _PIECES_PER_SECOND: Final = 10
@@ -31,7 +32,9 @@ def normal_bandwidth(text: str) -> str:
         normal = ", ".join(_normal_window(each.strip()) for each in text.split(","))
         windows = BandwidthSchedule.parse(normal).windows
     except ValueError as error:
-        raise InvalidArgument(f"The bandwidth limit is not valid: {error}.") from error
+        raise InvalidArgument(
+            said(t"The bandwidth limit is not valid: {error:message}.")
+        ) from error
     if any(0 < window.rate < RATE_MIN for window in windows):
         raise InvalidArgument("The bandwidth limit must be at least 10K bytes a second, or 0.")
     return normal

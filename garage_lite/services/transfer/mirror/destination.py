@@ -36,6 +36,7 @@ from garage_lite.core.errors import IncompleteBody
 from garage_lite.core.limits import METADATA_BYTES_MAX, MIB
 from garage_lite.core.model.objects import REDIRECT_LOCATION_HEADER
 from garage_lite.core.ports import Buffer
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.documents import Head
 from garage_lite.services.transfer.client.providers import STRICTEST_PARTS, PartRules
@@ -322,7 +323,9 @@ class RemoteDestination:
             case _Action.KEEP:
                 return None
             case _Action.REPORT_CONFLICT:
-                raise ObjectConflict(f"Its copy is newer, and was not replaced. {doubt}")
+                raise ObjectConflict(
+                    said(t"Its copy is newer, and was not replaced. {doubt:message}")
+                )
             case _Action.SYNC_TAGS:
                 tags_differed = await self._retry(transfer, partial(self._sync_tags, copy))
                 return 0 if tags_differed else None

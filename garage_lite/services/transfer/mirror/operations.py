@@ -11,7 +11,7 @@ from garage_lite.context.services import NodeServices
 from garage_lite.core.errors import NoSuchBucket
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.ids import BucketId
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import shortened
 from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import available, bad_request

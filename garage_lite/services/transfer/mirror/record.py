@@ -9,6 +9,7 @@ from typing import Final
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.records import stored
 from garage_lite.core.schedule import Schedule
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.client.endpoint import Endpoint
 from garage_lite.services.transfer.engine.report import Report
 
@@ -124,8 +125,8 @@ class MirrorRecord:
             self.compared_ms = run.started_ms - CLOCK_MARGIN_MS
         if run.error is None and (missing := counts.failed + counts.conflicts):
             first = run.report.failures[0]
-            what = "1 object was" if missing == 1 else f"{missing} objects were"
-            run.error = f"{what} not mirrored. {first.key!r}: {first.message}"
+            what = "1 object was" if missing == 1 else said(t"{missing} objects were")
+            run.error = said(t"{what:message} not mirrored. {first.key!r}: {first.message:message}")
         run.ended_ms, self.last_run, self.requested = now_ms, run, False
         if run.error is None:
             self.good_ms, self.failed_runs = run.started_ms, 0

@@ -19,6 +19,7 @@ from garage_lite.core.ids import BucketId, NodeId
 from garage_lite.core.ports import Files
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.text.message import joined, said
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
@@ -110,7 +111,9 @@ class Mirrors:
             await self._store.load(lambda record: record.since_ms)
         except OSError as error:
             directory = self._services.directory
-            raise StorageFailed(f"{directory} cannot be read: {error.strerror}.") from error
+            raise StorageFailed(
+                said(t"{directory} cannot be read: {error.strerror:message}.")
+            ) from error
         for name in self.damaged:
             log.error("Mirror %s cannot run. %s", name, _DAMAGED)
         for name, record in self._store.records.items():
@@ -140,9 +143,9 @@ class Mirrors:
 
     def named(self, name: str) -> Mirror:
         if name in self.damaged:
-            raise InvalidArgument(f"The mirror {name!r} cannot run. {_DAMAGED}")
+            raise InvalidArgument(said(t"The mirror {name!r} cannot run. {_DAMAGED:message}"))
         if name not in self.by_name:
-            raise InvalidArgument(f"This node has no mirror named {name[:100]!r}.")
+            raise InvalidArgument(said(t"This node has no mirror named {name[:100]!r}."))
         return self.by_name[name]
 
     # --- changes
@@ -152,16 +155,20 @@ class Mirrors:
         async with self._changing:
             if settings.name in self.by_name or settings.name in self.damaged:
                 raise InvalidArgument(
-                    f"A mirror named {settings.name!r} already exists. Change it, or choose "
-                    "another name."
+                    said(
+                        t"A mirror named {settings.name!r} already exists. Change it, or choose"
+                        t" another name."
+                    )
                 )
             if len(self.by_name) >= MIRRORS_MAX:
-                raise InvalidArgument(f"A node can have at most {MIRRORS_MAX} mirrors.")
+                raise InvalidArgument(said(t"A node can have at most {MIRRORS_MAX} mirrors."))
             for name, other in self.by_name.items():
                 if settings.overlaps(other.record.settings):
                     raise InvalidArgument(
-                        f"The mirror {name!r} already writes there. Choose another bucket or"
-                        " prefix."
+                        said(
+                            t"The mirror {name!r} already writes there. Choose another bucket or"
+                            t" prefix."
+                        )
                     )
             await self._check(settings, is_new=True)
             record = MirrorRecord(settings, self._clock.now_ms())
@@ -203,7 +210,7 @@ class Mirrors:
         """Request a run that starts after this call."""
         mirror = self.named(name)
         if mirror.record.settings.paused:
-            raise InvalidArgument(f"The mirror {name!r} is paused. Resume it first.")
+            raise InvalidArgument(said(t"The mirror {name!r} is paused. Resume it first."))
         mirror.record.requested = mirror.run_again = True
         mirror.scheduler.wake()
         return mirror
@@ -221,7 +228,9 @@ class Mirrors:
                 if mirror is not None:
                     mirror.scheduler.start()
                 if isinstance(error, OSError):
-                    raise StorageFailed(f"Removing the mirror failed: {error.strerror}.") from error
+                    raise StorageFailed(
+                        said(t"Removing the mirror failed: {error.strerror:message}.")
+                    ) from error
                 raise
             return sorted(self.by_name.pop(name).record.uploads) if mirror else []
 
@@ -250,13 +259,15 @@ class Mirrors:
         except (RemoteError, TransferError) as error:
             raise InvalidArgument(str(error)) from error
         except TimeoutError as error:
-            raise InvalidArgument(f"{settings.endpoint.host} does not respond.") from error
+            raise InvalidArgument(said(t"{settings.endpoint.host} does not respond.")) from error
 
     async def _save(self, record: MirrorRecord) -> None:
         try:
             await self._store.save(record.settings.name, record)
         except OSError as error:
-            raise StorageFailed(f"Saving the mirror's state failed: {error.strerror}.") from error
+            raise StorageFailed(
+                said(t"Saving the mirror's state failed: {error.strerror:message}.")
+            ) from error
 
     # --- runs
 
@@ -281,7 +292,7 @@ class Mirrors:
                 mirror.estimate.update(mirror.run.report, self._clock.monotonic_ms())
 
         return Job(
-            f"Mirror {mirror.record.settings.name}",
+            said(t"Mirror {mirror.record.settings.name}"),
             partial(self._run_once, mirror),
             partial(self._finish, mirror),
             progress=lambda: mirror.run.report.sum().progress_text() if mirror.run else "",
@@ -312,7 +323,7 @@ class Mirrors:
         mirror.run, run.error = None, error
         counts = run.report.sum()
         if run.error is not None and record.settings.delete and not counts.deleted:
-            run.error += " Nothing was deleted at the destination."
+            run.error = joined([run.error, "Nothing was deleted at the destination."])
         record.end_run(run, self._clock.now_ms())
         record.requested = mirror.run_again
         if run.error is not None:
@@ -368,7 +379,9 @@ async def prepare_bucket(
         try:
             await client.create_bucket(settings.remote_bucket)
         except errors.Denied as denied:
-            message = f"{missing.message} This key may not create it: {denied.message}"
+            message = said(
+                t"{missing.message:message} This key may not create it: {denied.message:message}"
+            )
             raise errors.BucketMissing(message) from denied
         await client.check_region(settings.remote_bucket, {})
         return True

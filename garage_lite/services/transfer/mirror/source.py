@@ -19,6 +19,7 @@ from garage_lite.core.store.listing.pages import ListEntry
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
 from garage_lite.core.store.objects.writer import Storage
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.engine.interfaces import (
     Content,
     Details,
@@ -41,9 +42,13 @@ def _local_errors() -> Iterator[None]:
     except errors.NoSuchBucket:
         raise FatalError("The mirrored bucket no longer exists in this cluster.") from None
     except errors.Unavailable as error:
-        raise TemporaryError(f"Reading from this cluster failed: {error.message}") from error
+        raise TemporaryError(
+            said(t"Reading from this cluster failed: {error.message:message}")
+        ) from error
     except errors.GarageLiteError as error:
-        raise ObjectError(f"Reading from this cluster failed: {error.message}") from error
+        raise ObjectError(
+            said(t"Reading from this cluster failed: {error.message:message}")
+        ) from error
 
 
 def _changed_ms(version: ObjectVersion) -> int:

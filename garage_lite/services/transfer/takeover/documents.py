@@ -22,6 +22,7 @@ from garage_lite.core.store.bucket_settings import (
     OBJECT_LOCK,
     OWNERSHIP,
 )
+from garage_lite.core.text.message import joined, said
 from garage_lite.services.transfer.takeover.notes import Kind, Notes
 from garage_lite.services.transfer.takeover.writer import LOCK_SWITCH, RETENTION, Item
 from garage_lite.web.s3.documents import cors, encryption, lifecycle, object_lock, website
@@ -109,7 +110,7 @@ def _report_refusals(refused: Mapping[str, str], notes: Notes) -> None:
     """Report the settings that could not be read, in one line for each reason."""
     for reason in dict.fromkeys(refused.values()):
         names = [_title(each) for each, why in refused.items() if why == reason]
-        notes.add(Kind.SKIPPED, f"Could not be read: {', '.join(names)}. {reason}")
+        notes.add(Kind.SKIPPED, said(t"Could not be read: {joined(names, ', ')}. {reason:message}"))
 
 
 def _title(subresource: str) -> str:
@@ -154,7 +155,9 @@ def _encryption(root: Element, notes: Notes) -> dict[str, Any] | None:
     except S3Error as error:
         if error.code != "NotImplemented":
             raise
-        raise S3Error(error.code, f"The objects are stored without it. {error.message}") from None
+        raise S3Error(
+            error.code, said(t"The objects are stored without it. {error.message:message}")
+        ) from None
 
 
 def _cors(root: Element, notes: Notes) -> Any:
@@ -187,7 +190,7 @@ def _acl(root: Element, notes: Notes) -> str | None:
         if group in _PUBLIC_GROUPS and permission == "READ":
             canned.add(_PUBLIC_GROUPS[group])
         elif group:
-            notes.skip(f"the ACL grant {permission} to {group}", "It is not supported")
+            notes.skip(said(t"the ACL grant {permission} to {group}"), "It is not supported")
     return PUBLIC_READ if PUBLIC_READ in canned else next(iter(canned), None)
 
 
@@ -207,7 +210,7 @@ def _lifecycle(root: Element, notes: Notes) -> Any:
     """Leave out whole rules, which can only mean that fewer objects expire."""
     rules = []
     for number, rule in enumerate(root.all("Rule"), 1):
-        what = f"lifecycle rule {(rule.value('ID') or str(number))[:100]!r}"
+        what = said(t"lifecycle rule {(rule.value('ID') or str(number))[:100]!r}")
         expiration = rule.child("Expiration") or Element("")
         if len(expiration.children) > 1:  # MinIO also lists the switches that are off.
             expiration.children = [each for each in expiration.children if each.text != "false"]
@@ -215,7 +218,7 @@ def _lifecycle(root: Element, notes: Notes) -> Any:
         if names & {"Transition", "NoncurrentVersionTransition"}:
             notes.skip(what, "It moves objects to another tier, which is not supported")
         elif unknown := names.intersection(_MINIO_ACTIONS):
-            notes.skip(what, f"{min(unknown)} is an extension of MinIO")
+            notes.skip(what, said(t"{min(unknown)} is an extension of MinIO"))
         else:
             try:
                 lifecycle.document_of([rule])
@@ -233,7 +236,7 @@ def _replication(root: Element, notes: Notes) -> None:
 def _notification(root: Element, notes: Notes) -> None:
     for rule in root.children:
         arn = rule.value("Queue") or rule.value("Topic") or rule.value("CloudFunction") or rule.name
-        notes.skip(f"notifications to {arn[:200]}", "Add the target here, and then the rule")
+        notes.skip(said(t"notifications to {arn[:200]}"), "Add the target here, and then the rule")
 
 
 def _logging(root: Element, notes: Notes) -> None:

@@ -9,6 +9,7 @@ from garage_lite.core.ids import BucketId
 from garage_lite.core.store.access_keys import AccessKeys
 from garage_lite.core.store.bucket_config import BucketConfig
 from garage_lite.core.store.catalog.names import weak_key_warning
+from garage_lite.core.text.message import said
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.takeover.garage_api import BucketNames, GarageAdmin, KeyInfo
 from garage_lite.services.transfer.takeover.notes import Kind, Notes
@@ -35,8 +36,10 @@ class GarageTakeover:
         """Read the list of buckets, and check that it belongs to the server of the S3 key."""
         if self._source_key_id not in await self.admin.key_ids():
             raise errors.RequestRejected(
-                f"The Admin API does not know the access key {self._source_key_id}, so it belongs "
-                "to a different server from the S3 address."
+                said(
+                    t"The Admin API does not know the access key {self._source_key_id}, so it"
+                    t" belongs to a different server from the S3 address."
+                )
             )
         self.notes.add(
             Kind.WARNING,
@@ -77,7 +80,7 @@ class GarageTakeover:
             if each.id not in copied:
                 names = [*each.global_aliases, *(name for _, name in each.local_aliases), each.id]
                 reason = "It needs a global name, and the import's key must be allowed to read it"
-                self.notes.skip(f"the bucket {names[0]}", reason)
+                self.notes.skip(said(t"the bucket {names[0]}"), reason)
 
     async def take_key(self, key_id: str) -> bool:
         """Add a key unless it exists. Return whether the key here has the source's secret."""
@@ -85,7 +88,7 @@ class GarageTakeover:
             try:
                 self._usable[key_id] = await self._add_key(await self.admin.key(key_id))
             except (errors.Missing, errors.Denied, InvalidArgument) as error:
-                self.notes.skip(f"the access key {key_id}", error.message)
+                self.notes.skip(said(t"the access key {key_id}"), error.message)
                 self._usable[key_id] = False
         return self._usable[key_id]
 
@@ -103,8 +106,10 @@ class GarageTakeover:
             reason = "was deleted here" if here is None else "exists here with another secret"
             self.notes.add(
                 Kind.CONFLICT,
-                f"The access key {key.id} ({key.name[:100]}) {reason}. It gets no permissions or"
-                " aliases from the source.",
+                said(
+                    t"The access key {key.id} ({key.name[:100]}) {reason:message}. It gets no"
+                    t" permissions or aliases from the source."
+                ),
             )
             return False
         if key.create_bucket and not here.create_bucket.timestamp_us:
@@ -118,7 +123,11 @@ class GarageTakeover:
         """Add the aliases that the bucket has never had. One that the owner removed stays so."""
         bucket = self._catalog.bucket_by_id(bucket_id)
         for key_id, name in (*((None, n) for n in source.global_aliases), *source.local_aliases):
-            what = f"the name {name} for the access key {key_id}" if key_id else f"the name {name}"
+            what = (
+                said(t"the name {name} for the access key {key_id}")
+                if key_id
+                else said(t"the name {name}")
+            )
             if key_id is not None and not await self.take_key(key_id):
                 continue
             known = bucket.aliases if key_id is None else bucket.local_aliases
@@ -129,11 +138,16 @@ class GarageTakeover:
                 elif entry is None and key_id is not None:
                     await self._buckets.add_local_alias(bucket_id, key_id, name, imported=True)
             except AliasTaken:
-                notes.add(Kind.CONFLICT, f"Another bucket here has {what}, and keeps it.")
+                notes.add(
+                    Kind.CONFLICT, said(t"Another bucket here has {what:message}, and keeps it.")
+                )
             except InvalidName as error:
                 notes.skip(what, error.message)
             else:
                 if entry is None or entry.value:
                     notes.count("names")
                 else:
-                    notes.add(Kind.CONFLICT, f"Not added again after its removal here: {what}.")
+                    notes.add(
+                        Kind.CONFLICT,
+                        said(t"Not added again after its removal here: {what:message}."),
+                    )

@@ -16,6 +16,7 @@ from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.limits import XML_BYTES_MAX
 from garage_lite.core.model.buckets import Permission
 from garage_lite.core.model.website import DEFAULT_INDEX
+from garage_lite.core.text.message import said
 from garage_lite.outgoing.client import STALL_SECONDS, new_session
 from garage_lite.outgoing.failures import FAILURES
 from garage_lite.services.transfer.client import errors
@@ -66,7 +67,9 @@ def check_admin_access(url: str, token: str) -> str:
     """Return the API's address in its normal form. Raises InvalidArgument."""
     server, path = split_url(url)
     if path not in ("", "v1", "v2"):
-        raise InvalidArgument(f"The address of the Admin API must have no path. Use {server}.")
+        raise InvalidArgument(
+            said(t"The address of the Admin API must have no path. Use {server}.")
+        )
     if not re.fullmatch(r"[ -~]+", token):
         raise InvalidArgument("The admin token is empty or contains invalid characters.")
     return server
@@ -117,7 +120,9 @@ class GarageAdmin:
         if not isinstance(rows, list):
             raise TypeError
         if len(rows) >= LIST_MAX:
-            raise errors.ResponseTooLarge(f"{self._host} has {LIST_MAX} or more keys or buckets.")
+            raise errors.ResponseTooLarge(
+                said(t"{self._host} has {LIST_MAX} or more keys or buckets.")
+            )
         return [read(row) for row in rows]
 
     async def _call[T](self, operation: str, query: dict[str, str], read: Callable[[Any], T]) -> T:
@@ -146,7 +151,9 @@ class GarageAdmin:
                 async for chunk in read_chunks(response, self._host):
                     body += chunk
                     if len(body) > XML_BYTES_MAX:
-                        raise errors.ResponseTooLarge(f"{self._host} sent too large a response.")
+                        raise errors.ResponseTooLarge(
+                            said(t"{self._host} sent too large a response.")
+                        )
         except FAILURES as error:
             raise connection_error(self._host, error) from None
         self.has_policies |= response.headers.get("Server") == SERVER
@@ -167,8 +174,10 @@ class GarageAdmin:
 
     def _not_garage(self) -> errors.RemoteError:
         return errors.NotS3(
-            f"{self._host} does not respond as Garage's Admin API does. Its port is that of"
-            " api_bind_addr in the section [admin], usually 3903."
+            said(
+                t"{self._host} does not respond as Garage's Admin API does. Its port is that of"
+                t" api_bind_addr in the section [admin], usually 3903."
+            )
         )
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from garage_lite.core.text.coded import shortened
+from garage_lite.core.text.message import joined, said, shortened, without_period
 from garage_lite.core.text.plurals import format_count
 
 NOTES_MAX: Final = 30
@@ -49,7 +49,9 @@ class Notes:
             self._left_out += 1
 
     def skip(self, what: str, reason: str) -> None:
-        self.add(Kind.SKIPPED, f"Not taken over: {what}. {reason.rstrip('.')}.")
+        self.add(
+            Kind.SKIPPED, said(t"Not taken over: {what:message}. {without_period(reason):message}.")
+        )
 
     def take(self, what: str) -> None:
         """Record that a setting is here as it is at the source."""
@@ -63,9 +65,14 @@ class Notes:
         notes = list(self._notes)
         if self._left_out:
             notes.append(
-                Note(Kind.WARNING.value, f"{format_count(self._left_out, 'more note')} not shown.")
+                Note(
+                    Kind.WARNING.value,
+                    said(t"{format_count(self._left_out, 'more note')} not shown."),
+                )
             )
         if self._taken:
-            names = (f"{what} ({n})" if n else what for what, n in self._taken.items())
-            notes.append(Note(Kind.TAKEN.value, f"Taken over: {', '.join(names)}."))
+            names = (
+                said(t"{what:message} ({n})") if n else what for what, n in self._taken.items()
+            )
+            notes.append(Note(Kind.TAKEN.value, said(t"Taken over: {joined(names, ', ')}.")))
         return sorted(notes, key=lambda note: list(Kind).index(Kind(note.kind)))

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from garage_lite.core.errors import MalformedPolicy
 from garage_lite.core.model.access.parser import parse_policy, policy_text, unique_members
-from garage_lite.core.text.coded import value_of
+from garage_lite.core.text.message import said, value_of
 
 
 class UsablePolicy(NamedTuple):
@@ -54,7 +54,9 @@ def usable_policy(
         elif isinstance(statement, dict) and statement.get("Effect") == "Allow":
             left_out.append((number, reason))
         else:
-            raise MalformedPolicy(f"Statement {number} denies access and can't be used: {reason}")
+            raise MalformedPolicy(
+                said(t"Statement {number} denies access and can't be used: {reason:message}")
+            )
     if kept != statements:
         text = json.dumps(root | {"Statement": kept}, separators=(",", ":"), ensure_ascii=False)
     denies = any(statement["Effect"] == "Deny" for statement in kept)
@@ -90,5 +92,5 @@ def _refusal(
         return value_of(error.message, "why") or error.message
     for key_id in sorted(statement.key_ids):
         if not has_key(key_id):
-            return f"It names the user {key_id[:100]!a}, and no access key here has that id"
+            return said(t"It names the user {key_id[:100]!a}, and no access key here has that id")
     return None

@@ -26,6 +26,7 @@ from garage_lite.core.model.buckets import Bucket, Versioning
 from garage_lite.core.model.website import WebsiteDocument
 from garage_lite.core.store import bucket_settings as settings
 from garage_lite.core.store.bucket_config import BucketConfig
+from garage_lite.core.text.message import as_message, from_template, joined, said
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.client.s3 import S3Client
 from garage_lite.services.transfer.takeover import implicit
@@ -156,7 +157,9 @@ class BucketTakeover:
         """Return the report. Call this last."""
         for name in (item.title for item in self._withdrawn):
             if self._writer.recorded.get(name) == digest(None):
-                self._notes.add(Kind.WARNING, f"Removed what an earlier import set: {name}.")
+                self._notes.add(
+                    Kind.WARNING, said(t"Removed what an earlier import set: {name:message}.")
+                )
         return self._notes.summary()
 
     async def before_copy(self, *, versions: bool) -> None:
@@ -303,10 +306,11 @@ class BucketTakeover:
                 await self._writer.take(settings.POLICY, None)
             return False
         for number, reason in policy.left_out:
-            self._notes.skip(f"statement {number} of the policy, which allows access", reason)
+            self._notes.skip(said(t"statement {number} of the policy, which allows access"), reason)
         for number in policy.ineffective:
             self._notes.skip(
-                f"statement {number} of the policy", "MinIO ignores statements that name users"
+                said(t"statement {number} of the policy"),
+                "MinIO ignores statements that name users",
             )
         self._wanted[settings.POLICY] = policy.text
         return await self._take_policy() or not policy.denies
@@ -373,7 +377,9 @@ class BucketTakeover:
         elif len(source.global_aliases) + len(source.local_aliases) > 1:
             self._notes.skip("other names of the bucket", _OWN_OBJECTS)
         if self._name not in source.global_aliases:
-            self._notes.add(Kind.WARNING, f"{self._name} is a local name there, and global here.")
+            self._notes.add(
+                Kind.WARNING, said(t"{self._name} is a local name there, and global here.")
+            )
         wanted: dict[Item, Any] = {permissions_of(key): bits for key, bits in permissions.items()}
         self._wanted |= wanted
         return list(wanted)
@@ -393,17 +399,17 @@ class BucketTakeover:
 
 def _public_note(bucket: Bucket) -> str | None:
     ways = [
-        _PUBLIC_WAYS[kind].format(_named_objects(patterns))
+        from_template(_PUBLIC_WAYS[kind], _named_objects(patterns))
         for kind, patterns in public_access(bucket).items()
         if patterns
     ]
     if bucket.website.value is not None and not blocks(bucket, Block.POLICY):
         ways.append("Anyone may read it as a website.")
-    return " ".join(["The bucket is public.", *ways]) if ways else None
+    return joined(["The bucket is public.", *ways]) if ways else None
 
 
 def _named_objects(patterns: Sequence[str]) -> str:
     if "*" in patterns:
-        return "all objects"
+        return as_message("all objects")
     first = ", ".join(f"'{pattern}'" for pattern in patterns[:3])
-    return f"{first} and others" if patterns[3:] else first
+    return said(t"{first} and others") if patterns[3:] else first

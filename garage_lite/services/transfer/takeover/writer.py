@@ -30,6 +30,7 @@ from garage_lite.core.store.bucket_settings import (
     VERSIONING,
     BucketSetting,
 )
+from garage_lite.core.text.message import from_template, said
 from garage_lite.services.transfer.takeover.notes import Kind, Notes
 
 PERMISSIONS: Final = "permissions of "
@@ -68,7 +69,7 @@ def permissions_of(key_id: str) -> Part:
         if wanted & ~had:
             await config.buckets.allow(bucket.id, key_id, wanted)
 
-    title = PERMISSIONS + key_id
+    title = from_template(PERMISSIONS + "{}", key_id)
     return Part(title, lambda bucket: bucket.keys.entries.get(key_id, Lww(0, None)), store)
 
 
@@ -116,7 +117,9 @@ class SettingsWriter:
             return self.has(item, None)
         if not self.has(item, wanted):
             if is_changed_here(item.register(bucket), self.recorded.get(name)):
-                self._notes.add(Kind.CONFLICT, f"Kept as set here, unlike at the source: {name}.")
+                self._notes.add(
+                    Kind.CONFLICT, said(t"Kept as set here, unlike at the source: {name:message}.")
+                )
                 return False
             try:
                 await self._store(bucket, item, wanted)
@@ -126,7 +129,9 @@ class SettingsWriter:
                 self._notes.skip(name, error.message)
                 return False
             if wanted is None:
-                self._notes.add(Kind.WARNING, f"Removed what an earlier import set: {name}.")
+                self._notes.add(
+                    Kind.WARNING, said(t"Removed what an earlier import set: {name:message}.")
+                )
         self.recorded[name] = digest(wanted)
         if wanted is not None and name.startswith(PERMISSIONS):
             self._notes.count("permissions of keys")

@@ -16,7 +16,7 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.catalog.account_rows import created_buckets
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.tasks import yielding
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import (
     bucket_names,

@@ -8,6 +8,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from garage_lite.context.node import NodeContext
+from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import trim
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -65,7 +66,7 @@ def _addresses_json(context: NodeContext) -> PublicAddresses:
 def parse_endpoint(text: str) -> str:
     """Return a URL as browsers write its origin, since links are signed for exactly that host.
     Without a scheme, it is https. Raises AdminError, or BadRequest for the host."""
-    wrong = bad_request(f"{text[:100]!r} is not an address such as https://s3.example.org")
+    wrong = bad_request(said(t"{text[:100]!r} is not an address such as https://s3.example.org"))
     try:
         parts = urlsplit(text if "://" in text else f"https://{text}")
         host, port = (parts.hostname or "").removesuffix("."), parts.port

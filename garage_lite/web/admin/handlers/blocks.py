@@ -22,6 +22,7 @@ from garage_lite.core.store.objects.block_users import BlockUser, ObjectUser, Up
 from garage_lite.core.store.objects.delete import DeleteKey, delete_many
 from garage_lite.core.store.objects.lock.changes import check_removable
 from garage_lite.core.table.schema import Update
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.block.resync import failed_entries
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import AdminError, Malformed, bad_request
@@ -106,7 +107,7 @@ async def get_block_info(
 async def purge_blocks(context: NodeContext, request: list[str]) -> LocalPurgeBlocksResponse:
     """Delete every version and upload that references one of the given lost blocks."""
     if len(request) > _PURGED_MAX:
-        raise bad_request(f"At most {_PURGED_MAX} blocks can be purged at once")
+        raise bad_request(said(t"At most {_PURGED_MAX} blocks can be purged at once"))
     blocks = [await _block(context, text) for text in request]
     counts: LocalPurgeBlocksResponse = {
         "blocksPurged": 0,
@@ -139,8 +140,11 @@ async def _refuse_locked(context: NodeContext, block: BlockHash) -> None:
                 await check_removable(context.storage, prefix, one.user.version)
             except ObjectLocked as locked:
                 raise bad_request(
-                    f"Nothing was purged: block {block.hex()[:16]} belongs to the locked object"
-                    f" {one.user.key.decode(errors='replace')!r}. {locked.message}"
+                    said(
+                        t"Nothing was purged: block {block.hex()[:16]} belongs to the locked"
+                        t" object {one.user.key.decode(errors='replace')!r}."
+                        t" {locked.message:message}"
+                    )
                 ) from None
 
 
@@ -238,7 +242,7 @@ async def _by_prefix(context: NodeContext, text: str) -> BlockHash:
         if not keys or not block_of(keys[-1]).hex().startswith(prefix):
             break
     if not found:
-        raise AdminError("NoSuchBlock", f"Block not found: {text}")
+        raise AdminError("NoSuchBlock", said(t"Block not found: {text}"))
     return found.pop()
 
 
@@ -247,5 +251,5 @@ async def _block(context: NodeContext, text: str) -> BlockHash:
     replicas."""
     block = BlockHash(parse_id(text, BLOCK_HASH_BYTES, f"Invalid block hash: {text[:100]}"))
     if not context.blocks.files.has(block) and not await _references(context, block):
-        raise AdminError("NoSuchBlock", f"Block not found: {text}")
+        raise AdminError("NoSuchBlock", said(t"Block not found: {text}"))
     return block

@@ -39,6 +39,7 @@ from garage_lite.core.store.bucket_settings import (
     BucketSetting,
 )
 from garage_lite.core.store.catalog.cache import CatalogCache
+from garage_lite.core.text.message import said
 from garage_lite.web.admin.handlers.access_keys import grant_json
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request
 from garage_lite.web.admin.protocol.fields import format_date
@@ -123,7 +124,7 @@ def read_rules(setting: BucketSetting, rules: Sequence[object]) -> object:
         return setting.checked(read([tree_element("Rule", rule) for rule in rules]))
     except S3Error as error:
         if error.code == "MalformedXML":
-            raise bad_request(f"{setting.json_name} are not valid S3 rules") from error
+            raise bad_request(said(t"{setting.json_name} are not valid S3 rules")) from error
         raise AdminError(error.code, error.message) from error
     except CallerError as error:
         raise bad_request(error.message) from error

@@ -14,7 +14,7 @@ from garage_lite.core.records import unpack
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.purge_plan import PurgeScope
 from garage_lite.core.store.restore_checks import RestorePoint
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.bucket_jobs import BucketJobs, BucketReport, KeyTally
 from garage_lite.core.workers.bucket_purge import PurgeJob
 from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreJob

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from garage_lite.core.store.keyring.key_file import decode_key_file
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.pairing.recovery_kit import unseal
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -61,7 +62,7 @@ async def mark_saved(context: AdminContext, request: MarkClusterKeysSavedRequest
     ids = request["ids"]
     known = {record.id for record in context.storage.keyring.records()}
     if unknown := sorted(set(ids) - known):
-        raise bad_request(f"There is no cluster key {unknown[0][:100]!r}.")
+        raise bad_request(said(t"There is no cluster key {unknown[0][:100]!r}."))
     await context.storage.keyring.mark_saved(ids)
     return await _listing(context)
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from typing import cast
+
 from garage_lite.context.node import NodeContext
 from garage_lite.core.disk.block.directories import BlockDirectory
-from garage_lite.core.text.coded import CodedText, coded
+from garage_lite.core.text.message import code_json, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.disks import named_disk
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -13,6 +15,7 @@ from garage_lite.web.admin.protocol.operation import changes, reads
 lazy from garage_lite.core.workers.block.emptying.service import EmptyingStatus
 lazy from garage_lite.web.admin.api.disks import (
     DiskJob,
+    DiskJobErrorText,
     LocalCancelDiskJobRequest,
     LocalCancelDiskJobResponse,
     LocalGetDiskJobsResponse,
@@ -51,8 +54,9 @@ def data_directory(context: NodeContext, name: str) -> BlockDirectory:
     for directory in context.blocks.files.directories:
         if directory.disk in parts:
             return directory
-    text = "{path} is not a data directory."
-    raise bad_request(coded("disk.job.no_data", text, path=parts[0].path))
+    raise bad_request(
+        coded("disk.job.no_data", t"{parts[0].path} is not a data directory.", names="path")
+    )
 
 
 def job_json(status: EmptyingStatus) -> DiskJob:
@@ -78,7 +82,5 @@ def job_json(status: EmptyingStatus) -> DiskJob:
         "canUnplug": status.can_unplug,
         "stillUsed": [{"role": role, "path": path} for role, path in used],
         "error": error and str(error),
-        "errorText": {"messageCode": error.code, "values": error.values}
-        if isinstance(error, CodedText)
-        else None,
+        "errorText": cast("DiskJobErrorText", code_json(error)) or None,
     }

@@ -18,7 +18,7 @@ from garage_lite.core.health.disks import (
 )
 from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.health.smart import DriveReading
-from garage_lite.core.text.coded import code_of, coded
+from garage_lite.core.text.message import code_of, coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import disk_statuses, display_name
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -68,8 +68,13 @@ async def acknowledge_disk(
     await context.disks.examine()
     parts = named_disk(context, request["disk"])
     if not any({Cause.IO_ERRORS, Cause.SMART} & each.health.causes.keys() for each in parts):
-        text = "The disk of {path} is not reported as failing."
-        raise bad_request(coded("disk.not_failing", text, path=parts[0].path))
+        raise bad_request(
+            coded(
+                "disk.not_failing",
+                t"The disk of {parts[0].path} is not reported as failing.",
+                names="path",
+            )
+        )
     for each in parts:
         each.note(DiskEvent.ACKNOWLEDGED)
     await context.disks.save()
@@ -85,16 +90,21 @@ def named_disk(context: NodeContext, name: str) -> list[Disk]:
     if not found and path != "/":
         found = [g for g in groups if any(d.path.startswith(path) for d in g)]
     if len(found) != 1:
-        text = "{name} is not one of this node's disks, which are {paths}."
         paths = ", ".join(group[0].path for group in groups)
-        raise bad_request(coded("disk.unknown", text, name=name[:200], paths=paths))
+        raise bad_request(
+            coded(
+                "disk.unknown",
+                t"{name[:200]} is not one of this node's disks, which are {paths}.",
+                names="name paths",
+            )
+        )
     return found[0]
 
 
 def _smart_json(found: DriveReading) -> LocalListDisksResponseDisksInnerSmartInner:
     detail = found.reading.detail
     if detail and not code_of(detail):  # The console translates this field only with a code.
-        detail = coded("smart.other", "{why}", why=detail)
+        detail = coded("smart.other", t"{detail:message}", names="why")
     return {
         "device": found.drive,
         "model": found.reading.model,

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.kinds import HealthCondition
-from garage_lite.core.text.coded import pack_codes
+from garage_lite.core.text.message import pack_templates
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.i18n import texts, translate
 lazy from garage_lite.web.admin.api.health import ClusterEvent, ConditionDetail
@@ -43,7 +43,7 @@ class AlertMessage(NamedTuple):
 def detail_json(condition: HealthCondition) -> ConditionDetail:
     """Return a condition's detail with the API's type. The core keeps it as stored JSON, which may
     come from another node or release."""
-    stored: Any = pack_codes(condition.detail)
+    stored: Any = pack_templates(condition.detail)
     detail: ConditionDetail = stored
     return detail
 

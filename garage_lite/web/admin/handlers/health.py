@@ -16,7 +16,7 @@ from garage_lite.core.health.events import HealthEvent, Transition, newest_first
 from garage_lite.core.health.kinds import HealthCondition
 from garage_lite.core.health.notices import Notice, NoticeKind
 from garage_lite.core.health.remedies import AdminCall, RemedyAction, Safety, Situation
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.cluster import health, reports_no_space
 from garage_lite.web.admin.handlers.durability import durability_json, links_of, zone_warnings

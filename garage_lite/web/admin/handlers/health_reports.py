@@ -28,7 +28,7 @@ from garage_lite.core.health.kinds import REFUSES_WRITES, HealthCondition, kind_
 from garage_lite.core.health.notices import NodeProgress, Notice, notices
 from garage_lite.core.ids import NodeId
 from garage_lite.core.layout.membership import Membership
-from garage_lite.core.text.coded import unpack_codes
+from garage_lite.core.text.message import unpack_templates
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.fan_out import on_nodes
 from garage_lite.web.admin.handlers.cluster import (
@@ -285,7 +285,7 @@ def _reported_conditions(node: str, report: LocalGetNodeHealthResponse) -> list[
     for each in report.get("troubles") or ():
         match each:
             case {"kind": str(kind), "detail": dict(detail)}:
-                found.append(HealthCondition(kind_named(kind), node, unpack_codes(detail)))
+                found.append(HealthCondition(kind_named(kind), node, unpack_templates(detail)))
     return found
 
 

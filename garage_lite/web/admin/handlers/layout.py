@@ -14,7 +14,7 @@ from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.statistics import Statistics, ZoneStatistics
 from garage_lite.core.layout.trackers import Tracker
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.units import format_size
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.durability import (
@@ -371,7 +371,7 @@ def _role_change(change: NodeRoleChangeRequest) -> tuple[NodeId, NodeRole | None
     node = node_id(change["id"], "Invalid node identifier")
     if "remove" in change:
         if others := sorted(change.keys() - {"id", "remove"}):
-            text = f"a role change has unknown fields: {', '.join(others)}"
+            text = said(t"a role change has unknown fields: {', '.join(others)}")
             raise Malformed(with_code(text, "request.unknown_fields"))
         if not change["remove"]:
             raise bad_request("Invalid layout change")

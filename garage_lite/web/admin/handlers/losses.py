@@ -8,6 +8,7 @@ from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.sync.losses import reportable
 from garage_lite.core.health.conditions import loss_condition
 from garage_lite.core.health.losses import Loss, LossKind
+from garage_lite.core.text.message import said
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
 from garage_lite.web.admin.protocol.errors import Malformed
@@ -35,7 +36,7 @@ async def accept_losses(
     """Accept the losses of the given kinds, or all. The response lists those that were accepted."""
     named = request.get("kinds", [])
     if not _KINDS.keys() >= set(named):
-        raise Malformed(f"kinds may contain only {', '.join(_KINDS)}")
+        raise Malformed(said(t"kinds may contain only {', '.join(_KINDS)}"))
     kinds = [_KINDS[name] for name in named or _KINDS]
     return _report(context, await context.workers.losses.accept(kinds))
 

@@ -25,7 +25,7 @@ from garage_lite.core.layout.groups import last_role
 from garage_lite.core.layout.history import Obstacle
 from garage_lite.core.layout.lost_nodes import Verdict, verdict
 from garage_lite.core.layout.roles import NodeRole
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.handlers.cluster import group_up, is_catching_up, quorum_nodes
 from garage_lite.web.admin.handlers.former_nodes import settle
 from garage_lite.web.admin.handlers.health_probes import cut_off_nodes, display_name

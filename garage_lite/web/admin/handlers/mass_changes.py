@@ -19,7 +19,7 @@ from garage_lite.core.model.changes.watching import (
     unwatched_keys,
 )
 from garage_lite.core.model.mass_changes import Hold
-from garage_lite.core.text.coded import coded, shortened
+from garage_lite.core.text.message import coded, shortened
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.access_keys import existing_key
 from garage_lite.web.admin.handlers.buckets import bucket_id, existing_bucket

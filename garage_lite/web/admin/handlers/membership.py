@@ -20,7 +20,7 @@ from garage_lite.core.layout.membership import Membership, MembershipEvent, choi
 from garage_lite.core.net.rpc.session import JSON_API
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.store.notifications import bucket_name
-from garage_lite.core.text.coded import coded, shortened
+from garage_lite.core.text.message import coded, shortened
 from garage_lite.core.wire.address import Peer
 from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.core.workers.retirement import MARK

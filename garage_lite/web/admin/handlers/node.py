@@ -9,6 +9,7 @@ from garage_lite.context.node import NodeContext
 from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.specs import TABLE_NAMES
+from garage_lite.core.text.message import said
 from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
 from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
 from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, quorums_intersect
@@ -223,7 +224,7 @@ def _launch(context: NodeContext, worker: Worker, paused_while: Callable[[], boo
     """Start a worker. Raises AdminError if one of the same kind is running."""
     for status in context.workers.runner.status():
         if status.name == worker.name and status.state not in ENDED:
-            raise bad_request(f"{worker.name} is already running.")
+            raise bad_request(said(t"{worker.name} is already running."))
     context.workers.runner.add(worker, paused_while=paused_while)
 
 

@@ -9,6 +9,7 @@ from garage_lite.core.model.object_lock.configuration import (
     default_retention,
 )
 from garage_lite.core.store.bucket_settings import MAX_RETENTION
+from garage_lite.core.text.message import said
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -51,5 +52,5 @@ async def set_max_retention(
 def parse_mode(text: str) -> LockMode:
     """Parse a retention mode in any case. Raises AdminError."""
     if text.upper() not in LockMode.__members__:
-        raise bad_request(f"The mode must be GOVERNANCE or COMPLIANCE, not {text[:100]!r}.")
+        raise bad_request(said(t"The mode must be GOVERNANCE or COMPLIANCE, not {text[:100]!r}."))
     return LockMode(text.upper())

@@ -14,6 +14,7 @@ from garage_lite.core.model.rowkeys import after_prefix, object_prefix, upload_i
 from garage_lite.core.model.uploads import Upload, UploadState
 from garage_lite.core.store.objects.reader import pages_of, parts_of
 from garage_lite.core.table.version_history import decode_versions
+from garage_lite.core.text.message import said
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import existing_bucket
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -42,7 +43,7 @@ async def inspect_object(
     key = request["key"]
     name = key.encode()
     if not 0 < len(name) <= STORED_KEY_BYTES_MAX:
-        raise bad_request(f"A key must be 1 to {STORED_KEY_BYTES_MAX} bytes long.")
+        raise bad_request(said(t"A key must be 1 to {STORED_KEY_BYTES_MAX} bytes long."))
     uploads = await _first_rows(context, upload_row(bucket.id, name, VersionId(b"")))
     shown = [
         _upload_json(upload_id_of(row), Upload.decode(value))

@@ -9,6 +9,7 @@ from garage_lite.core.errors import NoSuchAdminToken
 from garage_lite.core.model.admin_tokens import AdminToken
 from garage_lite.core.store.admin_tokens import TokenChange
 from garage_lite.core.tasks import yielding
+from garage_lite.core.text.message import said
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.auth import TokenCheck
 from garage_lite.web.admin.protocol.context import AdminContext
@@ -108,7 +109,7 @@ async def delete_expired_tokens(context: AdminContext, request: None) -> DeleteE
 def _existing(context: AdminContext, token_id: str) -> AdminToken:
     token = context.catalog.admin_token(token_id)
     if token is None:
-        raise NoSuchAdminToken(f"Admin token not found: {token_id[:100]}")
+        raise NoSuchAdminToken(said(t"Admin token not found: {token_id[:100]}"))
     return token
 
 
@@ -138,7 +139,7 @@ def _change(request: UpdateAdminTokenRequestBody) -> TokenChange:
     expires, expiration_ms = parse_expiration(request)
     name = request.get("name")
     if name is not None and len(name) > NAME_CHARS_MAX:
-        raise bad_request(f"`name` must have at most {NAME_CHARS_MAX} characters")
+        raise bad_request(said(t"`name` must have at most {NAME_CHARS_MAX} characters"))
     scope = request.get("scope")
     if scope is not None and (
         len(scope) > SCOPE_NAMES_MAX or any(len(each) > SCOPE_CHARS_MAX for each in scope)

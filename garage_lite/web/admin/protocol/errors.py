@@ -10,7 +10,7 @@ from typing import Final
 
 from garage_lite.core import errors as core
 from garage_lite.core.health.backups import PassphraseRequired
-from garage_lite.core.text.coded import CodedText, code_of, coded, pack_codes
+from garage_lite.core.text.message import code_json, code_of, coded
 lazy from garage_lite.context.node import NodeContext
 lazy from garage_lite.core.net.mesh.mesh import Mesh
 lazy from garage_lite.web.admin.api.common import ErrorDescription
@@ -78,8 +78,8 @@ class AdminError(Exception):
 
     def as_json(self) -> ErrorDescription:
         shown: ErrorDescription = {"code": self.code, "message": self.message}
-        if isinstance(self.message, CodedText):
-            shown |= {"messageCode": self.message.code, "values": pack_codes(self.message.values)}
+        if code := code_json(self.message):
+            shown |= {"messageCode": code["messageCode"], "values": code["values"]}
         if self.cause:
             shown["cause"] = self.cause
         return shown
@@ -87,10 +87,8 @@ class AdminError(Exception):
     @property
     def line(self) -> str:
         """The error on one line, as it appears in per-node responses."""
-        if not isinstance(self.message, CodedText):
-            return f"{self.code} ({self.status}): {self.message}"
         error = f"{self.code} ({self.status})"
-        return coded("node.error", "{error}: {why}", error=error, why=self.message)
+        return coded("node.error", t"{error}: {self.message:message}", names="error why")
 
 
 class WrongMethod(AdminError):

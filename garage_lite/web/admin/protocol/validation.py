@@ -25,7 +25,7 @@ from typing import (
 )
 lazy import difflib
 
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import said, with_code
 from garage_lite.web.admin.api.common import NOT_NEGATIVE, UNCHECKED
 from garage_lite.web.admin.protocol.errors import Malformed
 
@@ -121,7 +121,7 @@ def _object(
     value: Any, known: Mapping[str, Any], required: frozenset[str], what: str
 ) -> dict[str, Any]:
     if value is not None and not isinstance(value, dict):
-        raise Malformed(f"{what} must be a JSON object")
+        raise Malformed(said(t"{what} must be a JSON object"))
     given = {name: each for name, each in (value or {}).items() if each is not None}
     checked = {}
     for name, kind in known.items():
@@ -135,7 +135,7 @@ def _object(
         meant = len(unknown) == 1 and _intended(unknown[0], known, given)
         hint = f" (did you mean `{meant}`?)" if meant else ""
         names = ", ".join(unknown[:UNKNOWN_FIELDS_MAX])
-        text = f"{what} has unknown fields: {names}{hint}"
+        text = said(t"{what} has unknown fields: {names}{hint}")
         raise Malformed(with_code(text, "request.unknown_fields"))
     return checked
 

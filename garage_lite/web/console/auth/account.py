@@ -28,6 +28,7 @@ from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.records import unpack
 from garage_lite.core.store.password_hash import PasswordHasher
 from garage_lite.core.tasks import TaskSet
+from garage_lite.core.text.message import said
 from garage_lite.web.console.auth.second_factor import SecondFactor, after_use
 from garage_lite.web.console.auth.sessions import TOKEN_BYTES, LoginSession, Sessions
 from garage_lite.web.console.auth.setup_code import new_code, normalize_code
@@ -125,7 +126,9 @@ class NodeAccount:
             if code != kept:
                 self._write(CODE_NAME, code)
         except OSError as error:
-            raise DataDirError(f"can't save the setup code in {self.directory}: {error}") from error
+            raise DataDirError(
+                said(t"can't save the setup code in {self.directory}: {error:message}")
+            ) from error
         return code
 
     def is_setup_code(self, code: str) -> bool:

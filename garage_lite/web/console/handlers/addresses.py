@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
+from garage_lite.core.text.message import said
 from garage_lite.core.wire.address import TcpAddress, parse_tcp_address
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.auth.origin_check import is_ip
@@ -35,7 +36,7 @@ def peer_address(typed: str) -> str:
     else:
         address = parse_tcp_address(text)
     if not address.port or not _is_host(address.host) or address.host in ("0.0.0.0", "::"):
-        raise ValueError(f"{typed!r} is not a host or address")
+        raise ValueError(said(t"{typed!r} is not a host or address"))
     return str(address)
 
 
@@ -47,7 +48,7 @@ def console_url(typed: str) -> str:
     parts = urlsplit(text if "://" in text else f"http://{text}")
     is_plain = "@" not in parts.netloc and parts.path in ("", "/") and parts.port != 0
     if parts.scheme not in ("http", "https") or not is_plain or not _is_host(parts.hostname or ""):
-        raise ValueError(f"{typed!r} is not a console address")
+        raise ValueError(said(t"{typed!r} is not a console address"))
     return f"{parts.scheme}://{parts.netloc}"
 
 

@@ -37,7 +37,7 @@ from garage_lite.core.health.backups import (
     INTERVAL_SECONDS_MAX,
     INTERVAL_SECONDS_MIN,
 )
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.text.normalize import plain, trim, unquote
 from garage_lite.core.text.passwords import TOO_WEAK, is_weak_passphrase
 from garage_lite.core.workers.runtime.job import Job, JobState
@@ -363,7 +363,7 @@ async def _carried_folder(ctx: RequestContext, parent: str) -> str:
     try:
         names = await asyncio.to_thread(ctx.console.files.names, parent)
     except OSError as error:
-        raise bad_request(f"{parent} can't be read: {error.strerror}.") from error
+        raise bad_request(said(t"{parent} can't be read: {error.strerror:message}.")) from error
     own = ctx.node.admin.facts.node.hex()[:16]
     found = [n[:-1] for n in names if n.endswith(f"{ENCRYPTED_SUFFIX}/") and not n.startswith(own)]
     if len(found) != 1:

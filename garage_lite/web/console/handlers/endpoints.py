@@ -13,7 +13,7 @@ from aiohttp import web
 
 from garage_lite.core.home_network import HomeNetwork, Reach, is_proxied
 from garage_lite.core.model.access_keys import AccessKey
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.address import url_of
 from garage_lite.core.wire.interfaces import WILDCARDS
 from garage_lite.web.admin.handlers.access_keys import existing_key

@@ -17,7 +17,7 @@ from aiohttp import web
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.model.accounts import Account
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.auth.sessions import LoginSession
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json

@@ -16,7 +16,7 @@ from garage_lite.core.model.accounts import NAME_CHARS_MAX, Level
 from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.bucket_settings import SETTINGS, WEBSITE, ShownTo
 from garage_lite.core.store.files.rights import not_yours
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.handlers.access_keys import keys_json, page_of_keys
 from garage_lite.web.admin.handlers.bucket_config import UPDATED_MEMBERS
 from garage_lite.web.admin.handlers.bucket_restore import job_reports, start_restore
@@ -260,7 +260,7 @@ async def _add_alias(ctx: RequestContext, bucket: Bucket, alias: str) -> dict[st
 def _key_fields(fields: Any) -> dict[str, Any]:
     if len(str(_only(fields, _KEY_FIELDS).get("name"))) > NAME_CHARS_MAX:
         raise bad_request(
-            coded("key.long_name", "A key's name can have {n} characters.", n=NAME_CHARS_MAX)
+            coded("key.long_name", t"A key's name can have {NAME_CHARS_MAX} characters.", names="n")
         )
     return dict(fields)
 

@@ -12,7 +12,7 @@ import aiohttp
 
 from garage_lite.core.errors import Unavailable
 from garage_lite.core.ports import Entropy
-from garage_lite.core.text.coded import coded, restored, shortened
+from garage_lite.core.text.message import coded, restored, said, shortened
 from garage_lite.core.wire.address import url_of
 from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
@@ -81,7 +81,7 @@ async def pair_with(
                 return name[:253]
             case {"error": str() as error, **more}:
                 why = shortened(restored(error, more.get("errorCode")), 500)
-                raise Unavailable(coded("pairing.failed", "The box can't join: {why}", why=why))
+                raise Unavailable(coded("pairing.failed", t"The box can't join: {why:message}"))
         raise WrongCode
 
 
@@ -102,12 +102,16 @@ async def _send_step(
             status = response.status
             found = _parse_response(raw)
     except FAILURES as error:
-        raise Unavailable(f"The box does not answer: {classify(error).reason}.") from error
+        raise Unavailable(
+            said(t"The box does not answer: {classify(error).reason:message}.")
+        ) from error
     if status == 200:
         return found
     if step == "confirm" and status == 400:
         raise WrongCode("That is not the code of this box.")
-    raise Unavailable(str(found.get("message", f"The box answers with status {status}."))[:500])
+    raise Unavailable(
+        shortened(str(found.get("message", said(t"The box answers with status {status}."))), 500)
+    )
 
 
 def _parse_response(raw: bytearray) -> dict[str, Any]:

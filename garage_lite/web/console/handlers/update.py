@@ -13,7 +13,7 @@ from typing import Final
 
 from aiohttp import web
 
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.console.handlers.credentials import require_password
 from garage_lite.web.console.state.context import RequestContext, Route, as_json

@@ -41,7 +41,7 @@ from garage_lite.core.store.files.selection import Item, Selection, outermost, p
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
 from garage_lite.core.tasks import yielding
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.folders.record import EXAMPLES_MAX, Kind, Record, Request, Stop, Tally
 from garage_lite.core.workers.folders.run import NAMED_MAX
 from garage_lite.core.workers.folders.service import FolderJobs
@@ -75,7 +75,9 @@ async def folder_jobs(ctx: RequestContext) -> FolderJobs:
         return await available(ctx.node.admin.services.folder_jobs).get()
     except OSError as error:
         raise DiskUnavailable(
-            coded("folder_job.unread", "The saved jobs can't be read: {why}", why=str(error))
+            coded(
+                "folder_job.unread", t"The saved jobs can't be read: {error:message}", names="why"
+            )
         ) from error
 
 

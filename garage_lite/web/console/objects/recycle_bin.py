@@ -14,7 +14,7 @@ from garage_lite.core.store.files.bin import ROWS_MAX, BinView, RankedRow
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.versions.deleted import DeletedPosition
 from garage_lite.core.store.versions.deletions import DELETION_PATTERN, Deletion, Row
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.handlers import old_uploads
 from garage_lite.web.admin.handlers.versioning import (
     empty_some,

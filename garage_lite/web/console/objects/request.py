@@ -22,7 +22,7 @@ from garage_lite.core.limits import KEY_BYTES_MAX, STORED_KEY_BYTES_MAX
 from garage_lite.core.model.system_files import names_system_file
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.service import Files
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.handlers.buckets import bucket_id
 from garage_lite.web.admin.protocol.errors import AdminError, bad_request, cause_of
 from garage_lite.web.admin.request_log import NOTE, STREAMED

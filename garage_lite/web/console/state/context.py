@@ -23,7 +23,7 @@ from garage_lite.core.model.accounts import NODE_ADMIN, Account
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.password_hash import PasswordHasher
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.wire.pairing.protocol import PairingResponder
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
@@ -324,8 +324,8 @@ class RequestContext:
                         raise bad_request(
                             coded(
                                 "request.too_long",
-                                "the body is longer than {bytes} bytes",
-                                bytes=BODY_BYTES_MAX,
+                                t"the body is longer than {BODY_BYTES_MAX} bytes",
+                                names="bytes",
                             )
                         )
         except TimeoutError as error:

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 from garage_lite.core.errors import DataDirError
 from garage_lite.core.records import pack, stored, unpack
-from garage_lite.core.text.coded import code_json, restored
+from garage_lite.core.text.message import restored, template_json
 from garage_lite.core.workers.runtime.job import JobState
 lazy from garage_lite.web.admin.api import disks
 
@@ -144,11 +144,11 @@ class DiskJob:
     def as_json(self) -> dict[str, Any]:
         """Return the job for the console, with what translates its failure."""
         derived = {"needs_consent": self.needs_consent, "ending": self.ending}
-        return asdict(self) | derived | {"failure_code": code_json(self.failure)}
+        return asdict(self) | derived | {"failure_code": template_json(self.failure)}
 
     def pack(self) -> dict[str, Any]:
         """Return the stored form, which has the code of the failure under a key of its own."""
-        return {**pack(self), "failure_code": code_json(self.failure)}
+        return {**pack(self), "failure_code": template_json(self.failure)}
 
     @classmethod
     def from_stored(cls, document: Any) -> DiskJob:

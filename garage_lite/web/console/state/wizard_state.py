@@ -18,6 +18,7 @@ from garage_lite.core.errors import DataDirError
 from garage_lite.core.limits import KIB
 from garage_lite.core.migrations.console import wizard_drafts
 from garage_lite.core.ports import Files
+from garage_lite.core.text.message import said
 
 _FILE_BYTES_MAX: Final = 64 * KIB
 DRAFT_LENGTH_MAX: Final = 4096
@@ -96,7 +97,7 @@ class WizardProgress:
                 drafts = {str(name): str(value) for name, value in found["drafts"].items()}
                 self.drafts = wizard_drafts(drafts)
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-            raise DataDirError(f"{path} can't be read: {error}") from error
+            raise DataDirError(said(t"{path} can't be read: {error:message}")) from error
 
     async def advance(self, event: WizardEvent) -> None:
         """Apply an event according to the transition table.

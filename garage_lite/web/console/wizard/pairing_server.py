@@ -18,7 +18,7 @@ from aiohttp import web
 
 from garage_lite import __version__
 from garage_lite.core.errors import GarageLiteError, Unavailable
-from garage_lite.core.text.coded import coded, pack_codes
+from garage_lite.core.text.message import coded, pack_templates
 from garage_lite.core.wire.pairing.protocol import seal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
 from garage_lite.core.workers.runtime.variables import OFFLINE_READING
@@ -93,7 +93,7 @@ async def enter(ctx: RequestContext) -> web.StreamResponse:
         result = {"error": None, "name": display_name(admin, admin.facts.node)}
     except GarageLiteError as failure:
         result = {"error": failure.message}
-    reply = seal(key, b"B", pack_codes(result), console.entropy.token)
+    reply = seal(key, b"B", pack_templates(result), console.entropy.token)
     return as_json({"sealed": reply.hex()})
 
 

@@ -9,7 +9,7 @@ from html import escape
 
 from aiohttp import web
 
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import Handler, RequestContext
 from garage_lite.web.console.state.page import document, see_other

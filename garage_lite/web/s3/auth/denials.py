@@ -12,6 +12,7 @@ from garage_lite.core.model.access.authority import is_granted, needed_permissio
 from garage_lite.core.model.access.implied import Need, Rule, versioned
 from garage_lite.core.model.access.settings import binding_policy, names_key
 from garage_lite.core.model.buckets import Bucket, Permission
+from garage_lite.core.text.message import said
 from garage_lite.web.s3.auth.facts import RequestFacts
 from garage_lite.web.s3.protocol.operations import RequiredPermission
 from garage_lite.web.s3.protocol.request import S3Request
@@ -50,7 +51,7 @@ def denial(request: S3Request, action: str, bucket: Bucket | None = None) -> Acc
         return denied_by_policy(request, action)
     policy = binding_policy(bucket, key_id)
     if policy is not None and (policy.mentions(action, key_id) or names_key(bucket, key_id)):
-        return AccessDenied(f"Access Denied. The bucket policy does not allow this {action}.")
+        return AccessDenied(said(t"Access Denied. The bucket policy does not allow this {action}."))
     needed = needed_permission(action)
     if needed is Permission.WRITE and Permission.EDIT in bucket.permissions_of(key_id):
         return AccessDenied(
@@ -64,14 +65,14 @@ def denied_by_policy(request: S3Request, action: str) -> AccessDenied:
     """Return the error for an action that a policy, or the key's account, has refused."""
     if _has_account_or_policy(request):
         return AccessDenied(
-            f"Access Denied. The key's account or a policy does not allow this {action}."
+            said(t"Access Denied. The key's account or a policy does not allow this {action}.")
         )
-    return AccessDenied(f"Access Denied. The bucket policy denies {action}.")
+    return AccessDenied(said(t"Access Denied. The bucket policy denies {action}."))
 
 
 def lacks_permission(permission: RequiredPermission) -> AccessDenied:
     return AccessDenied(
-        f"Access Denied. This key does not have {permission.value} permission on the bucket."
+        said(t"Access Denied. This key does not have {permission.value} permission on the bucket.")
     )
 
 

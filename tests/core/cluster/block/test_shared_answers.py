@@ -4,7 +4,7 @@ import pytest
 
 from garage_lite.core.cluster.block.shared_service import Answer
 from garage_lite.core.errors import STORAGE_LIMIT_REACHED, StorageFailed
-from garage_lite.core.text.coded import code_of, with_code
+from garage_lite.core.text.message import code_of, with_code
 from garage_lite.core.wire.mux import pack_payload, unpack_payload
 
 LIMIT_IN_0_6_0 = "storage limit reached: node"

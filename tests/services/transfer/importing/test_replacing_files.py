@@ -6,7 +6,7 @@ import pytest
 
 from garage_lite.core.limits import KEY_BYTES_MAX, OBJECT_BYTES_MAX
 from garage_lite.core.model.file_dates import FILE_DATE_HEADER
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.services.transfer.engine.interfaces import (
     ObjectChanged,
     ObjectConflict,

@@ -12,7 +12,7 @@ from garage_lite.core.model.buckets import Bucket, Permission
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.rowkeys import Table, object_prefix, timestamp_of
 from garage_lite.core.store.buckets import LocalAlias
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.core.workers.runtime.job import JobState
 from garage_lite.services.transfer.importing.service import Imports
 from garage_lite.services.transfer.importing.set_aside_job import _may_be_more_public

@@ -4,7 +4,7 @@ import pytest
 
 from garage_lite.core.limits import KEY_BYTES_MAX
 from garage_lite.core.model.buckets import Versioning
-from garage_lite.core.text.coded import code_of
+from garage_lite.core.text.message import code_of
 from garage_lite.services.transfer.importing.set_aside_job import SetAsideImport
 from tests.release.dataset import SSE_C
 from tests.services.transfer.importing.folders import failures, importing_node  # noqa: F401

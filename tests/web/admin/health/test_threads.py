@@ -38,7 +38,7 @@ FOR_THREADS: Final = {
     "heap",
     "optional",
     "ports",
-    "text.coded",
+    "text.message",
     "text.normalize",
     "wire.pairing.wordlist",
     "wire.pairing.recovery_kit",

@@ -16,7 +16,7 @@ from garage_lite.core.errors import (
 )
 from garage_lite.core.layout.lookup import NodeSet
 from garage_lite.core.net.rpc.peers import NotConnected
-from garage_lite.core.text.coded import with_code
+from garage_lite.core.text.message import with_code
 from garage_lite.core.wire.mux import PeerFailed
 from garage_lite.web.admin.protocol.errors import as_admin_error
 from garage_lite.web.console.objects.request import object_handler

@@ -48,6 +48,7 @@ from garage_lite.core.store.objects.lookup import find
 from garage_lite.core.store.objects.writer import Storage
 from garage_lite.core.table.cas import VersionUpdate, update_name
 from garage_lite.core.table.preconditions import version_included
+from garage_lite.core.text.message import said
 
 _SUCCESSOR_TRIES: Final = 64
 """As many as a request removes versions at once."""
@@ -243,8 +244,11 @@ async def _confirmed_time(storage: Storage, found: ObjectVersion, check: LockChe
         if await time.has_passed(lock.retention.until_ms):
             return lock.retention.until_ms
         raise ObjectLocked(
-            f"{locked.message} This node's clock is past that date, but it was set forward or"
-            " other nodes disagree. If the clock is right, restart the nodes whose clocks were set."
+            said(
+                t"{locked.message:message} This node's clock is past that date, but it was set"
+                t" forward or other nodes disagree. If the clock is right, restart the nodes whose"
+                t" clocks were set."
+            )
         ) from None
     return 0
 

@@ -16,6 +16,7 @@ from garage_lite.core.model.object_lock.retention import Retention
 from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import object_row, timestamp_of
 from garage_lite.core.model.vault import VaultLock
+from garage_lite.core.text.message import said
 
 _NEWEST_ROWS: Final = 256
 """A key with more newer versions than this is searched from the version upward."""
@@ -71,8 +72,9 @@ async def require_ended(time: AgreedTime, locks: Sequence[VaultLock], since_ms: 
                 continue
         until = retention_by(time, lock, since_ms).until_text
         raise ObjectLocked(
-            "Access Denied because the version is protected by Object Lock in"
-            f" {lock.mode.value.lower()} mode until {until}."
-            " A vault's days start when a version is deleted or overwritten, and pass only while"
-            " the nodes run."
+            said(
+                t"Access Denied because the version is protected by Object Lock in"
+                t" {lock.mode.value.lower():message} mode until {until}. A vault's days start when"
+                t" a version is deleted or overwritten, and pass only while the nodes run."
+            )
         )

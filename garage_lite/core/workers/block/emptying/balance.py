@@ -14,6 +14,7 @@ from garage_lite.core.disk.pack.move import PackMover
 from garage_lite.core.disk.pack.stale import remove_stale_packs
 from garage_lite.core.errors import GarageLiteError, NodeError, StorageFailed
 from garage_lite.core.health.disks import DiskState
+from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.block.emptying.copying import pack_sizes, room_of, seal_open_packs
 from garage_lite.core.workers.block.emptying.service import EmptyingJobs
@@ -79,7 +80,12 @@ class Rebalance:
             yield Step(True, status.error)
             status = self._jobs.status(directory) or status
         if status.state is not JobState.FINISHED:
-            self._fail(f"{directory.path} is not empty: {status.error or 'the job was canceled'}")
+            self._fail(
+                said(
+                    t"{directory.path} is not empty:"
+                    t" {status.error or 'the job was canceled':message}"
+                )
+            )
         elif count := status.record.lost_file_count:
             lost = format_count(count, "lost file")
             self._fail(f"{directory.path} left {lost}; see `garage-lite disk status`")
@@ -131,15 +137,15 @@ class Rebalance:
         await target.disk.examine()
         try:
             if not source.writable or source.is_leaving:
-                raise StorageFailed(f"{source.path} can't be changed")
+                raise StorageFailed(said(t"{source.path} can't be changed"))
             if target.disk.state is not DiskState.WORKING or room_of(target) <= size:
-                raise StorageFailed(f"{target.path} is full or does not work")
+                raise StorageFailed(said(t"{target.path} is full or does not work"))
             copy = await mover.copy(pack, source, target)
             await mover.retry(copy)
             if damaged := next(mover.damaged(copy), None):
                 mover.discard(copy)
                 await blocks.check(blocks.packs.io.copy_of(damaged[0]))
-                raise StorageFailed(f"a pack in {source.path} is damaged; run a scrub")
+                raise StorageFailed(said(t"a pack in {source.path} is damaged; run a scrub"))
             await mover.commit(copy)
         except NodeError as error:
             self.stayed += count

@@ -26,7 +26,7 @@ from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import DiskFull, NodeError, NotReadBack, Unavailable
 from garage_lite.core.health.disks import TAKES_WRITES, DiskState
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.block.emptying.record import EmptyingRecord, Phase
 from garage_lite.core.workers.block_files.emptying import FileCopy
 
@@ -219,8 +219,13 @@ class DirectoryCopy:
                 self.target = each
                 return each
             if each is preferred and each.disk.state not in {*TAKES_WRITES, DiskState.FULL}:
-                text = "The new disk, {path}, can't be written to."
-                raise Unavailable(coded("disk.job.target_failed", text, path=each.path))
+                raise Unavailable(
+                    coded(
+                        "disk.job.target_failed",
+                        t"The new disk, {each.path}, can't be written to.",
+                        names="path",
+                    )
+                )
         await asyncio.gather(*(each.disk.examine() for each in others))
         usable = [each for each in others if takes_data(each) and room_of(each) > size]
         if not usable:

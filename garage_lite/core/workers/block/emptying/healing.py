@@ -15,7 +15,7 @@ from garage_lite.core.block.pack_format import PackRecord
 from garage_lite.core.block.resync import Row, lost_rows, resync_rows
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.ids import BlockHash
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.block.emptying.record import LOST_FILES_MAX, EmptyingRecord
 from garage_lite.core.workers.block.presence import (
     MARKS_PER_BATCH,
@@ -66,8 +66,13 @@ async def heal(
         if is_repairing:
             report(repair.obstacle)
         elif missing and not (are_up and healers.are_peers_up()):
-            text = "{n} unreadable blocks may be on a node that is not connected."
-            report(coded("disk.job.peer_down", text, n=missing))
+            report(
+                coded(
+                    "disk.job.peer_down",
+                    t"{missing} unreadable blocks may be on a node that is not connected.",
+                    names="n",
+                )
+            )
         elif undecided or (missing and repair.is_pending):
             report(None)
         else:

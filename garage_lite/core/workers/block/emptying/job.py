@@ -18,7 +18,7 @@ from garage_lite.core.disk.fs.mounts import mount_point
 from garage_lite.core.disk.pack.stale import use_stale_packs
 from garage_lite.core.errors import DiskUnavailable, NodeError, NotReadBack
 from garage_lite.core.health.disks import UNAVAILABLE, Cause, DiskEvent, DiskState
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded
 from garage_lite.core.workers.block.emptying.copying import DirectoryCopy
 from garage_lite.core.workers.block.emptying.healing import Healers, heal
 from garage_lite.core.workers.block.emptying.record import EmptyingRecord, Phase
@@ -65,8 +65,12 @@ class Emptying:
                 if each.disk.state is DiskState.NOT_RESPONDING:
                     return each.disk.not_responding().message
             if self.source.disk.state is DiskState.MISSING:
-                text = "The disk of {path} is missing. Connect it, or confirm that it is gone."
-                return coded("disk.job.missing", text, path=self.source.path)
+                return coded(
+                    "disk.job.missing",
+                    t"The disk of {self.source.path} is missing. Connect it, or confirm that it is"
+                    t" gone.",
+                    names="path",
+                )
         return self._missing_copies() or self._obstacle
 
     def _report(self, obstacle: str | None) -> None:
@@ -96,7 +100,9 @@ class Emptying:
         for _ in range(CLOSE_SECONDS):
             if not (paths := open_below(folder)):
                 return
-            self._report(coded("disk.job.open", "The node still has {path} open.", path=paths[0]))
+            self._report(
+                coded("disk.job.open", t"The node still has {paths[0]} open.", names="path")
+            )
             await asyncio.sleep(1)
 
     async def _run_once(self) -> bool:
@@ -135,8 +141,11 @@ class Emptying:
         for each in () if self.record.is_gone else self._blocks.directories:
             is_away = each is not self.source and each.disk.state in UNAVAILABLE
             if is_away and (each is last or each.id in map(pins.get, pins.packs())):
-                text = "The disk of {path} has some of the copies, and can't be read."
-                return coded("disk.job.target_away", text, path=each.path)
+                return coded(
+                    "disk.job.target_away",
+                    t"The disk of {each.path} has some of the copies, and can't be read.",
+                    names="path",
+                )
         return None
 
     async def _give_up_disk(self, used: Sequence[BlockDirectory]) -> bool:

@@ -9,7 +9,7 @@ from typing import Final
 
 from garage_lite.core.codec import decode, encode
 from garage_lite.core.records import pack, unpack
-from garage_lite.core.text.coded import codes_in, with_codes
+from garage_lite.core.text.message import templates_in, with_templates
 from garage_lite.core.workers.runtime.job import JobState
 
 LOST_FILES_MAX: Final = 100
@@ -56,9 +56,9 @@ class EmptyingRecord:
 
 def encode_records(records: Iterable[EmptyingRecord]) -> bytes:
     packed = map(pack, records)
-    return encode(_TAG, [[*each.items(), ("codes", codes_in(each))] for each in packed])
+    return encode(_TAG, [[*each.items(), ("codes", templates_in(each))] for each in packed])
 
 
 def decode_records(stored: bytes) -> list[EmptyingRecord]:
     packed = map(dict, decode(stored, _TAG))
-    return [unpack(EmptyingRecord, with_codes(each, each.pop("codes", {}))) for each in packed]
+    return [unpack(EmptyingRecord, with_templates(each, each.pop("codes", {}))) for each in packed]

@@ -18,7 +18,7 @@ from garage_lite.core.disk.pack.blocking_io import list_packs
 from garage_lite.core.disk.pack.store import PackedBlocks
 from garage_lite.core.errors import InvalidArgument, NodeError, StorageFailed
 from garage_lite.core.health.disks import STALL_SECONDS, UNAVAILABLE, Cause, DiskEvent, DiskState
-from garage_lite.core.text.coded import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.workers.block.emptying.copying import pack_sizes, room_of, takes_data
 from garage_lite.core.workers.block.emptying.healing import Healers, look_again
 from garage_lite.core.workers.block.emptying.job import Emptying
@@ -148,8 +148,11 @@ class EmptyingJobs:
             return None
         for each in self._blocks.directories:
             if each.disk.id != record.disk and each.disk.state in UNAVAILABLE:
-                text = "The disk of {path} may have some of the copies, and can't be read."
-                return coded("disk.job.copies_away", text, path=each.path)
+                return coded(
+                    "disk.job.copies_away",
+                    t"The disk of {each.path} may have some of the copies, and can't be read.",
+                    names="path",
+                )
         if record.state == JobState.FINISHED and self.may_have_lost_blocks(record.disk):
             text = "Files were lost with another disk, and this one may still have them."
             return coded("disk.job.may_have_lost", text)
@@ -213,27 +216,48 @@ class EmptyingJobs:
             if each is not source and not (each.read_only or each.is_leaving)
         ]
         if not others:
-            text = "{path} is the only data directory that takes data. Add another one first."
-            raise InvalidArgument(coded("disk.job.only", text, path=path))
+            raise InvalidArgument(
+                coded(
+                    "disk.job.only",
+                    t"{path} is the only data directory that takes data. Add another one first.",
+                )
+            )
         if target is not None and not (target in others and takes_data(target)):
-            text = "{path} can't take the data."
-            raise InvalidArgument(coded("disk.job.bad_target", text, path=target.path))
+            raise InvalidArgument(
+                coded("disk.job.bad_target", t"{target.path} can't take the data.", names="path")
+            )
         if len(self._running.keys() - {source.disk.id}) >= RUNNING_MAX:
-            text = "{n} disks are being emptied already."
-            raise InvalidArgument(coded("disk.job.too_many", text, n=RUNNING_MAX))
+            raise InvalidArgument(
+                coded(
+                    "disk.job.too_many",
+                    t"{RUNNING_MAX} disks are being emptied already.",
+                    names="n",
+                )
+            )
         if is_gone and source.disk.state not in UNAVAILABLE:
             is_stuck = status is not None and status.state is JobState.WAITING
             if not (is_stuck and Cause.IO_ERRORS in source.disk.health.causes):
-                text = "The disk of {path} is not gone. Remove it normally, which copies its data."
-                raise InvalidArgument(coded("disk.job.not_gone", text, path=path))
+                raise InvalidArgument(
+                    coded(
+                        "disk.job.not_gone",
+                        t"The disk of {path} is not gone. Remove it normally, which copies its"
+                        t" data.",
+                    )
+                )
         if not is_gone:
             await self._check_room(source, [each for each in others if takes_data(each)])
 
     async def _check_room(self, source: BlockDirectory, targets: list[BlockDirectory]) -> None:
         blocks = self._blocks
         if source.disk.state in UNAVAILABLE:
-            text = "The disk of {path} can't be read. Connect it, or confirm that it is gone."
-            raise InvalidArgument(coded("disk.job.unavailable", text, path=source.path))
+            raise InvalidArgument(
+                coded(
+                    "disk.job.unavailable",
+                    t"The disk of {source.path} can't be read. Connect it, or confirm that it is"
+                    t" gone.",
+                    names="path",
+                )
+            )
 
         def measure() -> int:
             sizes = pack_sizes(blocks, source).items()
@@ -251,10 +275,14 @@ class EmptyingJobs:
         )
         room = sum({each.disk.space.device: room_of(each) for each in targets}.values())
         if needed > room:
-            text = "Emptying {path} needs {needed} MB, but the other disks have {room} MB free."
             needed, room = -(-needed // 10**6), room // 10**6
             raise InvalidArgument(
-                coded("disk.job.no_room", text, path=source.path, needed=needed, room=room)
+                coded(
+                    "disk.job.no_room",
+                    t"Emptying {source.path} needs {needed} MB, but the other disks have {room} MB"
+                    t" free.",
+                    names="path needed room",
+                )
             )
 
     async def cancel(self, source: BlockDirectory) -> None:
@@ -265,15 +293,23 @@ class EmptyingJobs:
         async with self._changing:
             if source.is_emptied and source.disk.id not in self._running:
                 if not await self._use_again(source):
-                    text = "The disk that was emptied is not at {path}. Connect it first."
-                    raise InvalidArgument(coded("disk.job.not_connected", text, path=source.path))
+                    raise InvalidArgument(
+                        coded(
+                            "disk.job.not_connected",
+                            t"The disk that was emptied is not at {source.path}. Connect it first.",
+                            names="path",
+                        )
+                    )
                 self._start_recovery(self._look_again)
                 return
             if source.disk.id not in self._running:
                 if (status := self.status(source)) and status.state is JobState.FAILED:
                     return  # The directory is in use again already.
-                text = "{path} is not being emptied."
-                raise InvalidArgument(coded("disk.job.not_running", text, path=source.path))
+                raise InvalidArgument(
+                    coded(
+                        "disk.job.not_running", t"{source.path} is not being emptied.", names="path"
+                    )
+                )
             if self._records[source.disk.id].is_gone:
                 raise _no_longer_used(source)
             await self._interrupt(source)
@@ -349,7 +385,8 @@ class EmptyingJobs:
 
         def progress() -> str:
             percent = min(100 * emptying.done_bytes // max(record.total_bytes, 1), 100)
-            return f"{source.path}: {emptying.obstacle or f'{emptying.phase}, {percent}%'}"
+            state = emptying.obstacle or said(t"{emptying.phase}, {percent}%")
+            return said(t"{source.path}: {state:message}")
 
         job = Job(
             "Disk emptying",
@@ -425,5 +462,6 @@ def _packs_if_connected(directory: BlockDirectory) -> list[bytes] | None:
 
 
 def _no_longer_used(source: BlockDirectory) -> InvalidArgument:
-    text = "The node no longer uses {path}."
-    return InvalidArgument(coded("disk.job.emptied", text, path=source.path))
+    return InvalidArgument(
+        coded("disk.job.emptied", t"The node no longer uses {source.path}.", names="path")
+    )
