@@ -450,12 +450,16 @@ def storage_class_in(extra: bytes) -> str:
 def decode_summary(data: bytes) -> tuple[VersionKind | None, int, Supersedes]:
     """Return the `kind`, `size` and `supersedes` fields of an encoded version.
 
-    The kind is None if the version is removed or aborted, replaces another, or has a ballot. Raises
-    StorageFailed.
+    The kind is None if the version is removed or aborted, replaces another, has a ballot, or
+    supersedes others without being a null version itself. Raises StorageFailed.
     """
     fields = decode(data, TAG_WITH_ATTRIBUTES if data[_TAG_AT] == TAG_WITH_ATTRIBUTES else TAG)
     kind, _, size, _, _, flags, supersedes, extra = fields[:8]
-    is_special = flags & (2 | 8) or (extra and any(msgpack.unpackb(extra)[3:]))
+    is_special = (
+        flags & (2 | 8)
+        or (supersedes and not flags & 1)
+        or (extra and any(msgpack.unpackb(extra)[3:]))
+    )
     return None if is_special else _KINDS[kind], size, _SUPERSEDES[supersedes]
 
 

@@ -502,7 +502,7 @@ def _superseded_version(
     if len(stored) > 1 or supersedes is not Supersedes.ALL:
         return None
     if old_kind is None:
-        return None  # It is removed, replaces another or was decided by Paxos.
+        return None  # For example, it is removed, replaces another or was decided by Paxos.
     is_older = old_key > new_key  # Newer versions sort first.
     shares_data = old_key[TRAILING_ID] == new_key[TRAILING_ID]
     if not is_older or shares_data:

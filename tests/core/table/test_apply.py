@@ -105,6 +105,14 @@ def test_versions_without_a_floor_stay_until_removed_one_by_one() -> None:
     assert len(view.of(Table.OBJECT)) == 3
 
 
+@pytest.mark.parametrize("floor", list(Supersedes))
+def test_an_overwrite_keeps_a_version_that_has_an_id(floor: Supersedes) -> None:
+    view = DictView()
+    view.apply(put(version(1, floor=floor)._replace(null=False)))
+    view.apply(put(version(2)))
+    assert [timestamp_of(key).clock for key in sorted(view.of(Table.OBJECT))] == [2, 1]
+
+
 def test_a_repeated_update_changes_nothing() -> None:
     view = DictView()
     view.apply(put(version(1)))
