@@ -35,7 +35,9 @@ def _prepare(group):
         "also_copy": ["packaging"],
         "only_mutate": [f"garage_lite/{file}" for file in group.functions],
         "pytest_add_cli_args_test_selection": group.tests,
-        "pytest_add_cli_args": ["--tb=native"],
+        # mutmut starts pytest several times in one process. If pytest rewrites assertions, it then
+        # warns that its plugins are already imported, and our settings make that an error.
+        "pytest_add_cli_args": ["--tb=native", "--assert=plain"],
         "disable_mutation_types": _DISABLED,
         "use_git_change_detection": False,
     }
