@@ -43,8 +43,8 @@ from builders import download_page, freezing, inventory, publisher, repository, 
 from builders.architectures import ARCHITECTURES
 lazy import feeds
 lazy import watch
-lazy from garage_lite.core.lsm.manifest import FORMAT, FORMAT_MIN
-lazy from garage_lite.core.wire.hello import PREVIOUS_VERSION
+lazy from garage_lite.core.lsm import manifest as data_format
+lazy from garage_lite.core.wire import hello
 lazy from garage_lite.updates.feed import Keys, keys_of
 lazy from garage_lite.updates.manifest import (
     MANIFEST_NAME,
@@ -229,7 +229,7 @@ def _plan(arguments: argparse.Namespace, keys: Keys) -> feeds.Plan:
     if arguments.previous:
         content = feeds.fetch_list(arguments.previous)
         previous = feeds.read_previous(arguments.previous, content, keys)
-    feeds.check_path(previous, PREVIOUS_VERSION)
+    feeds.check_path(previous, hello.PREVIOUS_VERSION)
     return feeds.plan(previous, freezing.version(), keys, secrets)
 
 
@@ -356,7 +356,12 @@ def sign_files(files: Sequence[Path], key_file: Path, version: str) -> list[Path
         products.append(Artifact(file.name, arch, form, len(content), digest))
     today = datetime.datetime.now(datetime.UTC).date().isoformat()
     manifest = ReleaseManifest(
-        version, today, FORMAT, FORMAT_MIN, PREVIOUS_VERSION, tuple(products)
+        version,
+        today,
+        data_format.FORMAT,
+        data_format.FORMAT_MIN,
+        hello.PREVIOUS_VERSION,
+        tuple(products),
     )
     key = read_key(key_file)
     alone = files[0].with_name(MANIFEST_NAME)

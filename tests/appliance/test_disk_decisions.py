@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from garage_lite.appliance import disk_checks, disk_room
+from garage_lite.appliance import disk_checks
 from garage_lite.appliance.data_locations import DATA, METADATA
 from garage_lite.appliance.disk_checks import check_plan
 from garage_lite.appliance.disk_plan import describe_disk, no_room
@@ -261,7 +261,7 @@ def test_the_room_for_a_removal_is_left_to_the_node_unless_the_disk_is_lost(
     def check_room(*_, **__):
         raise no_room("/b/data", needed=2, free=1)
 
-    monkeypatch.setattr(disk_room, "check_room", check_room)
+    monkeypatch.setattr(disk_checks, "check_room", check_room)
     text = host.install("/c/meta", "/a/data", "/b/data")
     assert refusal(host, text, is_missing=is_missing) == code
 

@@ -14,7 +14,6 @@ from garage_lite.cli import main
 from garage_lite.cli.shell import connect
 from garage_lite.config import Config
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.server import main as server_module
 from tests.cli.conftest import KEY, SECRET, Cli, FakeNode
 
 NO_ENVIRONMENT = ("CONFIG_FILE", "RPC_HOST", "RPC_SECRET", "RPC_SECRET_FILE")
@@ -151,7 +150,8 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Config, dict[str, Any
         calls.append((config, options))
         return 7
 
-    monkeypatch.setattr(server_module, "run_server", run)
+    monkeypatch.setattr("garage_lite.cli.local.server.run_server", run)
+    monkeypatch.setattr("garage_lite.cli.local.quick_start.run_server", run)
     monkeypatch.setattr("garage_lite.logs.set_up", lambda environ, is_journal: None)
     return calls
 

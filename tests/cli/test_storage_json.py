@@ -40,7 +40,8 @@ def test_an_invitation_has_one_output_format(node, cli):
 
 def test_a_new_friends_passphrase_and_recovery_code_are_not_discarded(node, cli, monkeypatch):
     code = SimpleNamespace(encode=lambda: "C")
-    monkeypatch.setattr("garage_lite.services.friends.codes.decode", lambda _: code)
+    codes = SimpleNamespace(decode=lambda _: code)
+    monkeypatch.setattr("garage_lite.cli.local.friend.codes", codes)
     node.answers["AddFriend"] = {"name": "bob", "there": {"space": None}}
     scheduled = [{"destination": "friend:bob"}]
     node.answers["SetBackupSchedule"] = {"usedGeneratedPassphrase": True, "destinations": scheduled}

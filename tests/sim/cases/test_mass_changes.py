@@ -11,7 +11,7 @@ from garage_lite.core.model.lifecycle import EMPTIED
 from garage_lite.core.store.files.watched import Watched
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.settings import SharedSettings
-from garage_lite.core.store.versions import undo_check
+from garage_lite.core.workers import alert_checks
 from tests.services.backup.round_trip import simulated
 from tests.sim.harness.cluster import Cluster
 from tests.sim.harness.network import LinkConditions
@@ -399,14 +399,14 @@ async def test_it_ends_on_a_full_disk():
 @pytest.fixture
 def slow_checks(monkeypatch):
     """Each check takes 20 seconds, as in a large bucket. Return the list of their results."""
-    results, check = [], undo_check.check_undo
+    results, check = [], alert_checks.check_undo
 
     async def slow(*arguments, **options):
         results.append(await check(*arguments, **options))
         await asyncio.sleep(20)
         return results[-1]
 
-    monkeypatch.setattr(undo_check, "check_undo", slow)
+    monkeypatch.setattr(alert_checks, "check_undo", slow)
     return results
 
 
