@@ -6,8 +6,8 @@ Applied settings are removed from the file. Other lines stay, and a second file 
 with them. The Wi-Fi's settings count as applied once the box has joined that network, for which
 garage-lite-wifi.service runs this program with the argument `await-wifi`.
 
-Besides the standard library, this may import only `garage_lite.core.text`, which
-`system.package_files` copies beside it.
+The box's own Python runs it. Besides the standard library, it may import only the modules of
+`garage_lite.core.text` that `system.package_files` copies beside it.
 """
 
 from __future__ import annotations

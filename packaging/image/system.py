@@ -56,6 +56,8 @@ COMMANDS: Final = (
     *("awk", "cat", "sha256sum", "sync", "umount", "wpa_cli"),
 )
 """What the manual or a unit runs on a flashed box. The build fails if one of them is missing."""
+_TEXT_MODULES: Final = ("__init__.py", "card.py", "normalize.py", "wifi.py")
+"""What `settings.py` needs of garage_lite/core/text. The other modules need a newer Python."""
 _IDLE: Final = ("/usr/sbin/update-initramfs", "/usr/bin/python3.13")
 _IDLE_MEANWHILE: Final = tuple(
     hook
@@ -120,14 +122,17 @@ def _excluded() -> list[str]:
 
 
 def package_files(target: Path) -> None:
-    """Make the folder that the Debian package installs at `activate.HOME`."""
+    """Make the folder that the Debian package installs at `activate.HOME`.
+
+    The box's own Python runs these files, so pyproject.toml gives each that target version.
+    """
     shutil.copytree(HERE / "tree", target / "tree")
     for name in ("activate.py", activate.FIRST_RECORD):
         shutil.copyfile(HERE / name, target / name)
     home, parser = target / "tree/usr/local/lib/garage-lite-settings", "garage_lite/core/text"
     (home / parser).mkdir(parents=True)
-    for module in (HERE.parent.parent / parser).glob("*.py"):
-        shutil.copyfile(module, home / parser / module.name)
+    for name in _TEXT_MODULES:
+        shutil.copyfile(HERE.parent.parent / parser / name, home / parser / name)
     shutil.copyfile(CARD_TEMPLATE, home / CARD_TEMPLATE.name)
     shutil.copyfile(HERE / "settings.py", home / "settings.py")
     (home / "settings.py").chmod(0o755)

@@ -7,7 +7,6 @@ runs them with the real interpreters.
 import ast
 import re
 import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
@@ -63,13 +62,27 @@ def test_a_file_has_only_the_syntax_of_its_python(path):
     ast.parse((ROOT / path).read_text(), path, feature_version=VERSIONS[path])
 
 
-def test_the_settings_script_imports_only_modules_that_are_kept_valid():
-    """The package has all of core/text/, but only what the script imports must suit its Python."""
-    script = "import sys; import image.settings; print(*sys.modules)"
-    command = [sys.executable, "-c", script]
-    modules = subprocess.check_output(command, cwd=ROOT / "packaging", text=True).split()
-    names = {name for name in modules if name.startswith("garage_lite.core.text.")}
-    assert names and {f"{name.replace('.', '/')}.py" for name in names} <= VERSIONS.keys()
+def python_files(folder: Path) -> list[Path]:
+    """The modules in a folder, and the scripts that name Python in their first line."""
+    return [
+        path
+        for path in folder.rglob("*")
+        if path.is_file() and (path.suffix == ".py" or re.match(rb"#!.*python", path.read_bytes()))
+    ]
+
+
+def test_the_list_has_exactly_what_the_package_gives_a_box(tmp_path):
+    version = tuple(map(int, BOX_PYTHON.split(".")))
+    system.package_files(tmp_path)
+    copied = {path.read_bytes(): path.name for path in python_files(tmp_path)}
+    listed = [ROOT / path for path in VERSIONS if VERSIONS[path] == version]
+    # ruff does not format the scripts of the tree, whose names don't end with .py.
+    scripts = [path for path in python_files(system.HERE / "tree") if path.suffix != ".py"]
+    for script in scripts:
+        ast.parse(script.read_bytes(), script, feature_version=version)
+    known = {path.read_bytes(): path.name for path in (*listed, *scripts)}
+    assert [name for source, name in copied.items() if source not in known] == []
+    assert [name for source, name in known.items() if source not in copied] == []
 
 
 @pytest.mark.tier("packages")

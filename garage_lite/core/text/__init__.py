@@ -1,7 +1,7 @@
 """Reads text as people type, paste and save it, and formats messages. No I/O.
 
-The images carry a copy of this package for the card's settings, so it imports only itself and the
-standard library.
+The images carry a copy of `card`, `normalize` and `wifi` for the card's settings, and run it with
+Debian's Python 3.13. These three import only each other and the standard library.
 
     normalize     encodings, invisible characters, typographic punctuation and mail quoting
     documents     TOML and JSON that an editor or a web page has altered
