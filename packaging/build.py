@@ -13,9 +13,9 @@ A program accepts updates only if it is built with the public signing key (packa
 
     python3 packaging/build.py binary --arch amd64 --update-key release.key.pub
 
-Run it as root on Debian 12. It installs what it needs, writes the product, its SBOM and SHA256SUMS
-to dist/, and prints the product's path. `container` also writes the image with the tag `-nonroot`
-beside it. The same tree and the same Debian packages give the same bytes.
+Run it as root on Debian 12, with Python 3.15. It installs what it needs, writes the product, its
+SBOM and SHA256SUMS to dist/, and prints the product's path. `container` also writes the image with
+the tag `-nonroot` beside it. The same tree and the same Debian packages give the same bytes.
 
 `apt` and `imager` work on the files in dist/. They make an apt repository of the packages, and the
 list from which Raspberry Pi Imager offers the images. With --key, GnuPG signs the repository and

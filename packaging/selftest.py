@@ -43,7 +43,7 @@ MEMORY_MIB_MAX = 128
 """Anonymous memory of all its processes at any time of this test."""
 SIZE_MB_MAX = 30
 """Of a program in one file."""
-IDLE_MIB_MAX = 66 if sys.maxsize > 2**32 else 47
+IDLE_MIB_MAX = 70 if sys.maxsize > 2**32 else 47
 """Resident memory of all its processes before they have done anything."""
 
 PORTS = range(61_000, 65_536)

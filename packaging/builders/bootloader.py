@@ -6,19 +6,14 @@
 from __future__ import annotations
 
 import os
-import re
-import shutil
-import subprocess
 from pathlib import Path
 from typing import Final
 
 import environment
-from builders import roots, wheels
+from builders import old_glibc, roots, wheels
 from builders.architectures import Architecture
 
 PATCH: Final = environment.ROOT / "packaging" / "unpacking.patch"
-GLIBC_MAX: Final = (2, 36)
-"""The version in Debian 12."""
 
 
 def build(arch: Architecture, work: Path) -> Path:
@@ -29,7 +24,6 @@ def build(arch: Architecture, work: Path) -> Path:
             compiler: f"gcc-{arch.triplet.replace('_', '-')}",
             "make": "make",
             "patch": "patch",
-            "objdump": "binutils",
         }
     )
     absent += environment.ensure_libraries([_c_library(arch)])
@@ -50,21 +44,10 @@ def build(arch: Architecture, work: Path) -> Path:
             "PYI_STATIC_ZLIB": "1",
         },
     )
-    program = source / "PyInstaller" / "bootloader" / arch.bootloader / "run"
-    _require_old_glibc(program)
+    # It is linked with this machine's glibc, so this fails on a Debian newer than 12.
+    old_glibc.require_compatible(source / "PyInstaller" / "bootloader" / arch.bootloader / "run")
     return source / "PyInstaller"
 
 
 def _c_library(arch: Architecture) -> str:
     return f"libc6-dev-{arch.debian}-cross" if roots.is_foreign(arch) else "libc6-dev"
-
-
-def _require_old_glibc(program: Path) -> None:
-    """Exit if the program needs a newer glibc than Debian 12 has."""
-    table = subprocess.run(["objdump", "-T", program], capture_output=True, text=True, check=True)
-    needed = max(
-        (int(major), int(minor)) for major, minor in re.findall(r"GLIBC_(\d+)\.(\d+)", table.stdout)
-    )
-    if needed > GLIBC_MAX:
-        shutil.rmtree(program.parent)
-        raise SystemExit(f"the bootloader needs glibc {needed[0]}.{needed[1]}: build on Debian 12")

@@ -34,28 +34,29 @@ VOLUME: Final = "/data"
 PROGRAM_DIRECTORY: Final = "/opt/garage-lite-container"
 PORTS: Final = (3901, 3902, 9000, 9001)
 _LIBRARIES: Final = """
-    libbrotli1 libcap-ng0 libcom-err2 libcurl4 libffi8 libgmp10 libgnutls30 libgssapi-krb5-2
-    libhogweed6 libidn2-0 libk5crypto3 libkeyutils1 libkrb5-3 libkrb5support0 libldap-2.5-0
-    libnettle8 libnghttp2-14 libp11-kit0 libpsl5 librtmp1 libsasl2-2 libssh2-1 libssl3 libtasn1-6
-    libtinfo6 libunistring2 libzstd1 zlib1g
+    libbrotli1 libcap-ng0 libcom-err2 libcurl4t64 libffi8 libgmp10 libgnutls30t64 libgssapi-krb5-2
+    libhogweed6t64 libidn2-0 libk5crypto3 libkeyutils1 libkrb5-3 libkrb5support0 libldap2
+    libminiupnpc18 libnettle8t64 libnghttp2-14 libnghttp3-9 libp11-kit0 libpsl5t64 librtmp1
+    libsasl2-2 libssh2-1t64 libssl3t64 libtasn1-6 libtinfo6 libunistring5 libzstd1 zlib1g
 """
-"""What bash, curl and setpriv are linked with."""
+"""What bash, curl, setpriv and upnpc are linked with."""
+_ZONES: Final = r"/usr/share/zoneinfo/(?!right/|posix/|localtime).*"
 DEBIAN_FILES: Final = {
-    **dict.fromkeys(_LIBRARIES.split(), r"(/usr)?/lib/[^/]+/[^/]+\.so[.\d]*"),
-    "base-files": r"/usr/share/common-licenses/.*",
-    "bash": r"/bin/bash",
-    "busybox": r"/bin/busybox",
+    **dict.fromkeys(_LIBRARIES.split(), r"/usr/lib/[^/]+/[^/]+\.so[.\d]*"),
+    "base-files": r"/bin|/lib|/lib64|/usr/share/common-licenses/.*",  # three links into /usr
+    "bash": r"/usr/bin/bash",
+    "busybox": r"/usr/bin/busybox",
     "curl": r"/usr/bin/curl",
     "util-linux": r"$^",  # `_commands` takes setpriv
     "ca-certificates": r"$^",  # joined into one file by `_system_files`
     "lego": r"/usr/bin/lego",
     "libc-bin": r"/usr/lib/locale/C\.utf8/.*",
-    "libc6": r"(/usr)?/lib[^/]*/([^/]+/)?[^/]+\.so[.\d]*",
+    "libc6": r"/usr/lib[^/]*/([^/]+/)?[^/]+\.so[.\d]*",
     "libgcc-s1": r".*/libgcc_s\.so\.1",
-    "libminiupnpc17": r".*/libminiupnpc\.so[.\d]*",
     "miniupnpc": r"/usr/bin/upnpc",
     "tini": r"/usr/bin/tini",
-    "tzdata": r"/usr/share/zoneinfo/(?!right/|posix/|localtime).*",
+    "tzdata": _ZONES,
+    "tzdata-legacy": _ZONES,  # Browsers still report names such as Asia/Calcutta.
 }
 """The Debian packages, and a pattern for the files that the image takes from each."""
 
@@ -170,19 +171,12 @@ def _system_files(root: Path) -> dict[str, Entry]:
 def _commands(root: Path) -> dict[str, Entry]:
     """Return the commands, under the paths that they have in MinIO's and Garage's images."""
     targets = {
-        **dict.fromkeys(_BUSYBOX_COMMANDS.split(), "/bin/busybox"),
-        **dict.fromkeys(("sh", "bash"), "/bin/bash"),
+        **dict.fromkeys(_BUSYBOX_COMMANDS.split(), "/usr/bin/busybox"),
+        "sh": "/usr/bin/bash",
         **dict.fromkeys(("minio", "silo", "docker-entrypoint.sh"), "/usr/bin/garage-lite"),
-        "curl": "/usr/bin/curl",
-        "mc": "/usr/bin/mc",
     }
     return {
-        **{
-            path: Link(target)
-            for name, target in targets.items()
-            for path in (f"/bin/{name}", f"/usr/bin/{name}")
-            if path != target
-        },
+        **{f"/usr/bin/{name}": Link(target) for name, target in targets.items()},
         "/garage": Link("/usr/bin/garage-lite"),
         "/opt/bin/minio": Link("/usr/bin/garage-lite"),
         "/usr/bin/mc": Executable(_SCRIPTS / "mc"),

@@ -3,8 +3,9 @@
 
     python3 packaging/check.py boardtest arm64 dist/garage-lite-0.7.0-arm64
 
-`selftest.py` runs on the board beside the program. The board is QEMU's generic machine, so its
-speed says nothing about real hardware. Run it as root.
+`selftest.py` runs on the board beside the program. The board has Debian 12, whose C library is the
+oldest that the program supports. It is QEMU's generic machine, so its speed says nothing about real
+hardware. Run it as root.
 """
 
 from __future__ import annotations
@@ -80,7 +81,8 @@ def try_on_board(arch: str, program: Path) -> None:
         raise SystemExit(f"needed to test, and not installable here: {', '.join(absent)}")
     work = freezing.BUILD / arch / "board"
     system = work / "system"
-    roots.make_root(system, ARCHITECTURES[arch], ["busybox-static", "python3.11", board.kernel])
+    packages = ["busybox-static", "python3.11", board.kernel]
+    roots.make_root(system, ARCHITECTURES[arch], packages, suite=roots.OLDEST_SUITE)
     (kernel,) = (system / "boot").glob("vmlinuz-*")
     kernel.rename(work / "kernel")
     for useless in ("boot", "lib/modules", "usr/share", "var"):

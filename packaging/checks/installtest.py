@@ -35,7 +35,7 @@ from builders.architectures import ARCHITECTURES
 from builders.cache import Cache
 from selftest import family
 
-SUITES: Final = ("bookworm", "trixie")
+SUITES: Final = (roots.OLDEST_SUITE, roots.SUITE)
 PACKAGES: Final = ("systemd-sysv", "curl", "ca-certificates", "avahi-daemon", "nginx")
 BOOT_SECONDS_MAX: Final = 180
 ANSWER_SECONDS_MAX: Final = 180

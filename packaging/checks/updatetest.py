@@ -4,7 +4,8 @@
     python3 packaging/check.py updatetest --key release.key dist/garage-lite-0.7.0-amd64
 
 The program must have been built with the key's public half. This builds and signs the next version
-from a clone of the last commit, then runs tests/updates/test_rolling.py with both. Run it as root.
+from a clone of the last commit, then runs tests/updates/test_rolling.py with both. The program may
+also be that of the previous release. Run it as root.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import argparse
 import os
 import re
+import sys
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -32,7 +34,7 @@ def build_next(program: Path, key: Path, clone: Path) -> Path:
     file.write_text(text)
     _, arch = repeattest.kind_and_arch(program.name)
     options = ("binary", "--arch", arch, "--update-key", f"{key}.pub")
-    environment.run(["/usr/bin/python3", "packaging/build.py", *options], cwd=clone)
+    environment.run([sys.executable, "packaging/build.py", *options], cwd=clone)
     built = clone / "dist" / f"garage-lite-{VERSION}-{arch}"
     _, update = release.sign_files([built], key, VERSION)
     return update

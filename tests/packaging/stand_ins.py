@@ -74,7 +74,7 @@ class Publishing:
         )
         subprocess.run(["dpkg-deb", "-Znone", "--build", folder / "tree", folder], check=True)
         self.write_program(program := folder / f"garage-lite-{self.version}-{arch}", settings)
-        qualifiers = f"?arch={arch}&distro=bookworm"
+        qualifiers = f"?arch={arch}&distro=trixie"
         expat = Component("libexpat1", "2.5.0-1", "deb/debian", ("MIT",), (), qualifiers)
         inventory.write(program, "application", self.version, [expat])
         return [file for file in folder.glob("garage-lite*") if file.is_file()]

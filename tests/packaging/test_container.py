@@ -139,6 +139,17 @@ def test_it_has_certificates_and_knows_that_it_is_a_container(images):
     assert f" {CONTAINER_DIRECTORY}/garage-lite " in (root / "usr/bin/garage-lite").read_text()
 
 
+def test_its_commands_find_their_libraries_and_old_time_zones_are_known(create, images):
+    box = create(NONROOT, **LOCKED_DOWN)
+    box.start()
+    for command in ("bash", "curl", "lego", "tini", "upnpc"):
+        # With these variables, the loader lists what is missing instead of running the command.
+        tracing = ("LD_TRACE_LOADED_OBJECTS=1", "LD_WARN=1", "LD_BIND_NOW=1")
+        listed = box.execute("/bin/sh", "-c", f"{' '.join(tracing)} {command} 2>&1")
+        assert "libc.so.6" in listed and not re.search("not found|undefined", listed), listed
+    assert (images[NONROOT].root / "usr/share/zoneinfo/Asia/Calcutta").read_bytes()[:4] == b"TZif"
+
+
 def test_the_manuals_service_serves_stops_and_keeps_its_data(create, volume):
     assert SERVICE["image"] == f"ghcr.io/OWNER/REPO:{VERSION}{NONROOT}"
     box = create(NONROOT, **LOCKED_DOWN)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from builders import inventory, licences, roots, security
+from builders import archive, inventory, licences, roots, security
 from builders.architectures import ARCHITECTURES
 
 WHEEL = "opt/run/pynacl-1.6.dist-info"
@@ -28,7 +30,7 @@ def bundled(root: Path, files: dict[str, str] = FILES) -> list[licences.Componen
     for name, text in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
-    return licences.of_program(root, "amd64", ["libz.so.1"])
+    return licences.of_program(root, "amd64", ["libz.so.1", "libpython.so"])
 
 
 @pytest.fixture
@@ -69,7 +71,7 @@ def test_a_missing_licence_ends_the_build(tmp_path: Path, changed: dict[str, str
 
 def test_a_product_without_a_security_update_is_deleted(product: Path, monkeypatch) -> None:
     fixed = {"libbz2-1.0": "2.0", "pynacl": "9"}
-    monkeypatch.setattr(security, "fixed_versions", lambda suite, _: {"bookworm": fixed}[suite])
+    monkeypatch.setattr(security, "fixed_versions", lambda suite, _: {"trixie": fixed}[suite])
     for version in ("1:1.2+u9", "1.3"):
         fixed["zlib1g"] = version
         security.require_current(product, ARCHITECTURES["amd64"])
@@ -79,6 +81,47 @@ def test_a_product_without_a_security_update_is_deleted(product: Path, monkeypat
     with pytest.raises(SystemExit, match=r"zlib1g 1:1.2\+u9 < 1:1.2\+u10"):
         security.require_current(product, ARCHITECTURES["amd64"], [variant])
     assert not list(product.parent.glob("program*"))
+
+
+def test_python_is_compared_with_unstable(tmp_path: Path, monkeypatch) -> None:
+    files = {
+        roots.LISTING: FILES[roots.LISTING] + "@ libpython3.15 3.15.2-1\n/lib/libpython.so\n",
+        "usr/share/doc/libpython3.15/copyright": "Python's text",
+    }
+    (program := tmp_path / "program").write_bytes(b"frozen")
+    inventory.write(program, "application", "1.0", bundled(tmp_path, FILES | files))
+    parts = {part["name"]: part for part in inventory.read(program)}
+    assert parts["libpython3.15"]["purl"].endswith("&distro=sid")
+    assert parts["libpython3.15"]["licenses"] == [{"license": {"name": "Python-2.0"}}]
+    assert parts["zlib1g"]["purl"].endswith("&distro=trixie")
+
+    def outdated(unstable: dict[str, str]) -> list[str]:
+        suites = {"trixie": {}, "sid": unstable | {"zlib1g": "2:1"}}
+        monkeypatch.setattr(security, "fixed_versions", lambda suite, _: suites[suite])
+        return security.outdated(program, ARCHITECTURES["amd64"])
+
+    assert outdated({"libpython3.15": "3.15.2-1"}) == []
+    assert outdated({"libpython3.15": "3.15.2-2"}) == ["libpython3.15 3.15.2-1 < 3.15.2-2"]
+    assert outdated({}) == ["libpython3.15 has left sid, and gets no more fixes there"]
+
+
+@pytest.mark.parametrize(
+    ("suite", "source"),
+    [
+        ("trixie", "Debian-Security trixie-security"),
+        ("trixie-backports", "Debian trixie-backports"),
+        ("sid", "Debian sid"),
+    ],
+)
+def test_each_suite_has_its_source_of_fixes(suite: str, source: str, monkeypatch) -> None:
+    def opened(sources, arch):
+        assert sources == [f"deb {source} main non-free-firmware"]
+        listed = [{"Package": "some", "Version": "2", "Architecture": arch}]
+        return contextlib.nullcontext(SimpleNamespace(packages=lambda: listed))
+
+    monkeypatch.setattr(roots, "mirror", lambda name="Debian": name)
+    monkeypatch.setattr(archive, "opened", opened)
+    assert security.fixed_versions.__wrapped__(suite, "armhf") == {"some": "2"}
 
 
 def test_a_static_library_gets_its_licence_from_its_smallest_package() -> None:

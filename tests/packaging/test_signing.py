@@ -183,14 +183,14 @@ def test_the_watch_names_what_the_publisher_must_do(publisher, tmp_path, monkeyp
     folder, fixed = publisher.release("1"), {"libexpat1": "2.5.0-1"}
     today = datetime.datetime.fromtimestamp(feed_of(folder).signed_s, datetime.UTC).date()
     end = today + datetime.timedelta(600)
-    (tmp_path / "debian.csv").write_text(f"series,eol,eol-lts\nbookworm,2020-01-01,{end}\n")
+    (tmp_path / "debian.csv").write_text(f"series,eol,eol-lts\ntrixie,2020-01-01,{end}\n")
     monkeypatch.setattr(watch, "DEBIAN_RELEASES", tmp_path / "debian.csv")
     monkeypatch.setattr(security, "fixed_versions", lambda *_: fixed)
     with serving_releases() as server:
         server.files = contents(folder)
         publisher.run("watch", server.url)
         assert found(134) == [] and "renew" in found(135)[0] and len(found(234)) == 1
-        assert found(235)[1].startswith(f"Debian bookworm is supported until {end}")
+        assert found(235)[1].startswith(f"Debian trixie is supported until {end}")
         fixed["libexpat1"] += "+deb12u1"
         assert "libexpat1 2.5.0-1 < 2.5.0-1+deb12u1" in found(0)[0]
         with pytest.raises(SystemExit, match="1"):
@@ -200,15 +200,21 @@ def test_the_watch_names_what_the_publisher_must_do(publisher, tmp_path, monkeyp
             found(0)
 
 
-def test_the_watch_knows_that_backports_end_first(publisher, tmp_path, monkeypatch):
+def test_the_watch_knows_that_backports_end_first_and_unstable_never(
+    publisher, tmp_path, monkeypatch
+):
     def ending(day):
         found = watch.findings(str(folder), datetime.date.fromisoformat(day))
-        return [each.partition(":")[0] for each in found if "trixie" in each]
+        return [each.partition(":")[0] for each in found if "Debian" in each]
 
     folder = publisher.release("1")
     parts = [
         Component(name, "1", "deb/debian", ("MIT",), (), f"?arch=arm64&distro={suite}")
-        for name, suite in (("systemd", "trixie"), ("linux-image", "trixie-backports"))
+        for name, suite in (
+            ("systemd", "trixie"),
+            ("linux-image", "trixie-backports"),
+            ("libpython3.15", "sid"),
+        )
     ]
     (image := folder / "garage-lite-1-pi5.img.xz").touch()
     inventory.write(image, "operating-system", "1", parts)
