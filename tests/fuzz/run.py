@@ -7,7 +7,8 @@ The corpus and the inputs that fail are kept in `--directory`, and a later run c
 `setarch -R` fixes the memory addresses. `--replay FILE TARGET` checks one input.
 
 atheris has no build for Python 3.15. The search therefore runs in an environment with Python 3.14,
-on a copy of the source without the keyword `lazy`. A replay uses this Python and the real source.
+on a copy of the source without the keyword `lazy` and with a substitute for `frozendict`. A replay
+uses this Python and the real source.
 """
 
 from __future__ import annotations
@@ -30,6 +31,10 @@ PYTHON = "3.14"
 VENV = ROOT / ".venv-fuzzing"
 REPEATABLE = ["-use_cmp=0", "-use_memmem=0", "-entropic=0", "-rss_limit_mb=0", "-cross_over=0"]
 """Turns off the parts of libFuzzer that depend on timing or on the contents of unrelated memory."""
+FROZENDICT = """
+import builtins, types
+builtins.frozendict = lambda *items, **named: types.MappingProxyType(dict(*items, **named))
+"""
 
 
 def ensure_atheris() -> Path:
@@ -44,7 +49,7 @@ def ensure_atheris() -> Path:
     return VENV / "bin" / "python"
 
 
-def copy_without_lazy_imports(target: Path) -> None:
+def copy_for_older_python(target: Path) -> None:
     """Copy the modules of the program and of the tests. Every line keeps its number."""
     for package in ("garage_lite", "tests"):
         for module in (ROOT / package).rglob("*.py"):
@@ -53,13 +58,15 @@ def copy_without_lazy_imports(target: Path) -> None:
             copy = target / module.relative_to(ROOT)
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(re.sub(rb"(?m)^lazy (?=import |from )", b"", module.read_bytes()))
+    with (target / "garage_lite" / "__init__.py").open("a") as first_module:
+        first_module.write(FROZENDICT)
 
 
 def search(names: list[str], directory: Path, flags: list[str]) -> int:
     """Fuzz these targets with libFuzzer's `flags`, and return the exit status."""
     python = ensure_atheris()
     with tempfile.TemporaryDirectory(prefix="garage-lite-fuzz-") as source:
-        copy_without_lazy_imports(Path(source))
+        copy_for_older_python(Path(source))
         command = [python, "-m", "tests.fuzz.search", directory.resolve(), ",".join(names), *flags]
         return subprocess.run(command, cwd=source).returncode
 
