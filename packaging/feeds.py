@@ -11,6 +11,7 @@ import http.client
 import json
 import shutil
 import tempfile
+import urllib.error
 import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
@@ -80,6 +81,8 @@ def fetch(place: str, name: str, target: Path) -> None:
         with urllib.request.urlopen(source, timeout=STALL_SECONDS) as body, target.open("wb") as to:
             shutil.copyfileobj(body, to)
     except (OSError, ValueError, http.client.HTTPException) as error:
+        if isinstance(error, urllib.error.HTTPError):
+            error.close()  # It holds the response.
         raise SystemExit(f"{source} can't be read: {error}") from None
 
 
