@@ -59,7 +59,9 @@ def test_every_file_requires_the_same_python():
 
 @pytest.mark.parametrize("path", sorted(VERSIONS))
 def test_a_file_has_only_the_syntax_of_its_python(path):
-    ast.parse((ROOT / path).read_text(), path, feature_version=VERSIONS[path])
+    tree = ast.parse((ROOT / path).read_text(), path, feature_version=VERSIONS[path])
+    # The parser accepts `lazy` for every version.
+    assert not [node.lineno for node in ast.walk(tree) if getattr(node, "is_lazy", False)]
 
 
 def python_files(folder: Path) -> list[Path]:
