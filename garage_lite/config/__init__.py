@@ -62,6 +62,9 @@ from garage_lite.outgoing.settings import Proxy
 from garage_lite.units import decimal_point_warning
 lazy from garage_lite.core.model.cors import CorsDocument
 
+type _Cors = CorsDocument
+"""A dataclass would load the lazy import for a field of that type, but not for its alias."""
+
 DEFAULT_CONFIG_FILE: Final = "/etc/garage.toml"
 APPLIANCE_CONFIG_FILE: Final = "/var/lib/garage-lite/garage.toml"
 """The configuration file that the wizard writes on an appliance."""
@@ -80,7 +83,7 @@ class S3ApiConfig:
     signature_v2: bool = True
     tls_certificate: str | None = None
     tls_key: str | None = None
-    default_cors: CorsDocument | None = None
+    default_cors: _Cors | None = None
     """The rules of buckets that have none. Only MinIO's variables set this and the next fields."""
     public_metrics: bool = False
     more_root_domains: tuple[str, ...] = ()

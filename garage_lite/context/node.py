@@ -13,6 +13,7 @@ from garage_lite.context.last_results import LastResults
 from garage_lite.context.services import Domain, NodeServices
 from garage_lite.core.cluster.block.local import BlockStore
 from garage_lite.core.cluster.layout.state import ClusterLayout
+from garage_lite.core.cluster.table.index_queries import IndexQueries
 from garage_lite.core.disk.lsm.store import MetadataStore
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.errors import GarageLiteError
@@ -32,7 +33,6 @@ from garage_lite.core.workers.key_uses import KeyUses
 from garage_lite.core.workers.membership.service import NodeMembership
 from garage_lite.core.workers.registry import Workers
 from garage_lite.core.workers.runtime.lazy import Lazy
-lazy from garage_lite.core.cluster.table.index_queries import IndexQueries
 lazy from garage_lite.core.store.accounts import Accounts
 
 

@@ -1,8 +1,4 @@
-"""No test patches a module's name that another module takes with `lazy from`.
-
-The other module reads that name once, at its first use. It misses the patch if an earlier test has
-used the name, and otherwise keeps the patch for all later tests. Patch the importing module.
-"""
+"""Rules for `lazy import`, which keeps a module out of memory until its first use."""
 
 import ast
 import re
@@ -10,6 +6,12 @@ import re
 import pytest
 
 from tests.support.tiers import ROOT
+
+IMPORTS = (ast.Import, ast.ImportFrom)
+IMPORTS_LATE = {
+    "garage_lite/__main__.py": "An older Python must be able to parse it.",
+    "garage_lite/core/optional.py": "It catches the ImportError of a module that may be missing.",
+}
 
 
 def lazily_imported() -> set[str]:
@@ -50,7 +52,48 @@ def test_patches_are_recognized(code):
 
 
 def test_no_test_patches_the_origin_of_a_lazy_import():
+    """The importing module reads the name once, at its first use. It misses the patch if an earlier
+    test has used the name, and otherwise keeps it for all later tests. Patch that module."""
     lazy = lazily_imported()
     assert "garage_lite.server.main.run_server" in lazy
     files = (path for path in ROOT.glob("tests/**/*.py") if "node_modules" not in path.parts)
     assert not {path: names for path in files if (names := patched(path.read_text()) & lazy)}
+
+
+def sources(pattern):
+    """Yield the path and the text of each file of the package in which the pattern occurs."""
+    for path in sorted((ROOT / "garage_lite").rglob("*.py")):
+        if re.search(pattern, text := path.read_text(), re.MULTILINE):
+            yield str(path.relative_to(ROOT)), text
+
+
+def loaded_by_dataclasses(text):
+    """Return the lazily imported names that `@dataclass` looks up when it defines a class."""
+    tree = ast.parse(text)
+    lazy = (each for each in tree.body if isinstance(each, IMPORTS) and each.is_lazy)
+    names = {alias.asname or alias.name for each in lazy for alias in each.names}
+    classes = (each for each in tree.body if isinstance(each, ast.ClassDef))
+    return names & {
+        re.match(r"\w*", ast.unparse(field.annotation))[0]
+        for each in classes
+        if any("dataclass" in ast.unparse(decorator) for decorator in each.decorator_list)
+        for field in each.body
+        if isinstance(field, ast.AnnAssign)
+    }
+
+
+def test_no_dataclass_loads_a_lazy_import():
+    """It looks up the first name in each annotation. An alias made with `type` prevents that."""
+    example = "lazy from a import A, B\n@dataclass\nclass C:\n    a: A | None\n    b: list[B]"
+    assert loaded_by_dataclasses(example) == {"A"}
+    found = {path: loaded_by_dataclasses(text) for path, text in sources(r"^lazy ")}
+    assert {path: names for path, names in found.items() if names} == {}
+
+
+def test_imports_are_at_the_top_of_a_file():
+    def imports_late(text):
+        tree = ast.parse(text)
+        return any(isinstance(each, IMPORTS) and each not in tree.body for each in ast.walk(tree))
+
+    indented = sources(r"^ +(import \w|from \S+ import )")
+    assert {path for path, text in indented if imports_late(text)} == IMPORTS_LATE.keys()

@@ -11,19 +11,23 @@ from typing import Final, NamedTuple
 from urllib.parse import quote
 from urllib.parse import unquote as unescape
 
+from garage_lite.core.block.pacing import TokenBucket
 from garage_lite.core.errors import InvalidArgument
 from garage_lite.core.model.mass_changes import Hold
 from garage_lite.core.text.message import said
 from garage_lite.core.text.normalize import trim, unquote
 from garage_lite.services.backup.repository.backend import Backend, BackupFailed
-lazy from garage_lite.core.block.pacing import TokenBucket
+from garage_lite.services.backup.repository.caches import Caches
 lazy from garage_lite.core.disk.monitor import Disk
 lazy from garage_lite.core.ports import Files
-lazy from garage_lite.services.backup.repository.caches import Caches
 lazy from garage_lite.services.backup.repository.readers import Sharing
 lazy from garage_lite.services.backup.repository.root import Owner
 lazy from garage_lite.services.transfer.client.endpoint import split_url
 lazy from garage_lite.services.transfer.mirror.bandwidth import Limit
+
+# A dataclass would load these lazy imports for fields of their types, but not for an alias.
+type _Owner = Owner
+type _Sharing = Sharing
 
 FRIEND: Final = "friend:"
 _PREFIX_BYTES_MAX: Final = 900
@@ -92,7 +96,7 @@ class Location:
     waiting: Waiting | None = field(default=None, repr=False, compare=False)
     cache: Caches | None = field(default=None, repr=False, compare=False)
     """Without it, each job reads the backup's whole index into a temporary file."""
-    readers: Sharing | None = field(default=None, repr=False, compare=False)
+    readers: _Sharing | None = field(default=None, repr=False, compare=False)
     """With it, nothing is removed while the node reads the backup."""
     request_check: Callable[[], Awaitable[None]] | None = field(
         default=None, repr=False, compare=False
@@ -129,7 +133,7 @@ class Ancestry(NamedTuple):
 class Claimant:
     """The node that is about to write a backup."""
 
-    owner: Owner
+    owner: _Owner
     directories: Sequence[str] = ()
     """The node's metadata and data directories."""
     mounts: Mapping[str, str] = field(default_factory=dict)

@@ -14,13 +14,13 @@ from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_ou
 from garage_lite.core.text.message import code_of, coded
 from garage_lite.core.text.normalize import trim
 from garage_lite.core.workers.runtime.lazy import Lazy
+from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused, Volume
 from garage_lite.services.transfer.importing.context import NO_SERVICE
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import available
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-lazy from garage_lite.privileged.client import PrivilegedClient
 lazy from garage_lite.services.transfer.importing.record import (
     LEFT_DELETED,
     FolderAccess,

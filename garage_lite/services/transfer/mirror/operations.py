@@ -13,11 +13,11 @@ from garage_lite.core.health.kinds import ConditionKind, Details, finds
 from garage_lite.core.ids import BucketId
 from garage_lite.core.text.message import shortened
 from garage_lite.core.text.normalize import trim
+from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
-lazy from garage_lite.core.workers.runtime.lazy import Lazy
 lazy from garage_lite.services.transfer.client.endpoint import Endpoint, split_url
 lazy from garage_lite.services.transfer.engine.report import KeyMessage
 lazy from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
