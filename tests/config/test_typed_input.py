@@ -247,10 +247,14 @@ def test_a_key_file_from_notepad():
 def test_a_key_file_with_a_damaged_start_keeps_its_keys(start):
     keys = ClusterKeys([bytes(32)])
     found = decode_key_file(start + encode_key_file(keys)[len(start) :], "keys")
-    assert (found.keys.ids(), found.problem) == (
-        keys.ids(),
-        "The cluster key file keys is damaged.",
-    )
+    assert found.keys.ids() == keys.ids()
+    assert found.problem.startswith("The cluster key file keys is damaged")
+
+
+def test_a_key_file_in_another_encoding_names_the_cause():
+    text = encode_key_file(ClusterKeys([bytes(32)])).decode().replace(" ", "\xa0")
+    found = decode_key_file(text.encode("cp1252"), "keys")
+    assert found.problem == "The cluster key file keys is damaged, or is not saved as UTF-8."
 
 
 @pytest.mark.parametrize(

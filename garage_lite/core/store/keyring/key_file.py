@@ -20,7 +20,7 @@ from garage_lite.core.limits import CLUSTER_KEYS_HELD_MAX
 from garage_lite.core.ports import Files
 from garage_lite.core.store.keyring.keys import ClusterKeys, id_of
 from garage_lite.core.text.message import said
-from garage_lite.core.text.normalize import decode_text, plain
+from garage_lite.core.text.normalize import REPLACEMENT, decode_text, plain
 
 _TITLE: Final = b"garage-lite cluster keys 1"
 _LINE: Final = re.compile(rb"([0-9a-f]{16}) ([0-9a-f]{64})")
@@ -56,14 +56,18 @@ def encode_key_file(keys: ClusterKeys) -> bytes:
 
 def decode_key_file(content: bytes, path: str) -> KeyFile:
     """Return the intact keys of a file's content. `path` only names it in the problem."""
-    text = plain(decode_text(content, errors="replace")).lower().encode()
-    lines = [line.strip() for line in text.splitlines() if line.strip()]
+    text = plain(decode_text(content, errors="replace")).lower()
+    lines = [line.strip() for line in text.encode().splitlines() if line.strip()]
     secrets = [secret for secret in map(_parse_line, lines) if secret is not None]
     if lines[:1] == [_TITLE] and len(secrets) == len(lines) - 1 and len(content) <= _FILE_BYTES_MAX:
         return KeyFile(ClusterKeys(secrets))
     # After damage to its first bytes, the file can look like UTF-16.
     secrets += filter(None, map(_parse_line, content.splitlines()))
-    return KeyFile(ClusterKeys(secrets), said(t"The cluster key file {path} is damaged."))
+    if REPLACEMENT in text:
+        problem = said(t"The cluster key file {path} is damaged, or is not saved as UTF-8.")
+    else:
+        problem = said(t"The cluster key file {path} is damaged.")
+    return KeyFile(ClusterKeys(secrets), problem)
 
 
 def add_to_key_file(files: Files, path: str, secrets: Iterable[bytes]) -> None:
