@@ -13,6 +13,7 @@ from garage_lite.core.disk.fs.files import LocalFiles
 from garage_lite.core.health.conditions import BLOCKS_DAMAGED, METADATA_FAILED
 from garage_lite.core.health.events import HealthEvent, Transition
 from garage_lite.core.health.kinds import HealthCondition
+from garage_lite.core.text.message import said
 from garage_lite.services.alerts.destinations import Destinations
 from garage_lite.system import SystemClock
 from tests.disks.faulty_files import FaultyFiles
@@ -38,7 +39,10 @@ class Box:
         await self.alerts.flush()
 
     async def spend(self, seconds, phase, is_responsive=True):
-        self.alerts.status = lambda: (phase, "/srv/disk is gone. Was its disk unplugged?")
+        self.alerts.status = lambda: (
+            phase,
+            said(t"{'/srv/disk'} is gone. Was its disk unplugged?"),
+        )
         self.alerts.tick(seconds, is_responsive=is_responsive)
         await self.alerts.dispatcher.deliver()
         await self.alerts.flush()

@@ -78,7 +78,7 @@ def test_what_deserves_a_warning(report, warning):
     assert reading[:2] == (Verdict.WARNING if warning else Verdict.PASSED, warning)
     if warning:
         assert warning_of([reading], "") == f"SMART: {warning}"
-        french = translate_message("fr", f"SMART: {warning}")
+        french = translate_message("fr", warning_of([reading], ""))
         assert not any(each in french for each in warning.split(", "))
 
 

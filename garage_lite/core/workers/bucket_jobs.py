@@ -139,7 +139,8 @@ class BucketJob(ABC):
     ) -> None:
         job_id, now_ms = services.entropy.token(8).hex(), services.clock.now_ms()
         self.report = BucketReport(self.kind, job_id, bucket.hex(), request, preview, now_ms)
-        self.name = from_template(f"Bucket {self.kind}{' preview' if preview else ''} {{}}", job_id)
+        self._name_template = f"Bucket {self.kind}{' preview' if preview else ''} {{}}"
+        self.name = from_template(self._name_template, job_id)
         self.bucket, self.is_preview, self.services = bucket, preview, services
         self.confirmed = services.objects.storage.tables.timestamps.confirmation()
 
@@ -162,7 +163,7 @@ class BucketJob(ABC):
 
     def take_over(self, report: BucketReport, confirmed: Confirmation) -> Confirmation:
         """Continue an interrupted job before this one starts. Return the confirmation to store."""
-        self.name = self.name.replace(self.report.id, report.id)
+        self.name = from_template(self._name_template, report.id)
         self.report = report
         now_us = self.services.clock.monotonic_us()
         self.confirmed = replace(confirmed, was_interrupted=True, launched_us=now_us)

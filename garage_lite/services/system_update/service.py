@@ -251,6 +251,6 @@ class SystemUpdates:
             reason = "it did not shut down"
         except Refused as refused:
             reason = refused.message
-        self._error = said(t"The box could not be restarted: {reason}")
+        self._error = said(t"The box could not be restarted: {reason:message}")
         self._retry_at_s = self._uptime_s() + RETRY_SECONDS
         log.error("%s", self._error)

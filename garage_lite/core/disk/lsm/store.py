@@ -434,9 +434,8 @@ class MetadataStore:
         error, self._in_wal = job.exception(), []
         self._stalls.settle()
         if error is not None:
-            self._stop_writing(
-                said(t"the metadata log can't be written: {error:message}"), batch, error
-            )
+            failure = said(t"the metadata log can't be written: {error:message}")
+            self._stop_writing(failure, batch, error)
             return
         done = job.result()
         self.commits.written(self._clock.monotonic_us() - begun, len(batch))
@@ -589,9 +588,8 @@ class MetadataStore:
             await self._compactor.reclaimer.compact()
             after, wal_bytes = await self._live_files.disk_usage()
         except OSError as error:
-            raise StorageFailed(
-                said(t"the metadata directory can't be read: {error:message}")
-            ) from error
+            failure = said(t"the metadata directory can't be read: {error:message}")
+            raise StorageFailed(failure) from error
         kept = await self._live_files.kept_by_snapshots(self._snapshots)
         only_there = [size for n, size in kept.items() if n not in self._live_files.opened]
         return CompactionReport(before, after, wal_bytes, sum(only_there))
@@ -643,9 +641,8 @@ class MetadataStore:
         try:
             await self._live_files.set_format(FORMAT)
         except OSError as error:
-            raise StorageFailed(
-                said(t"the metadata manifest can't be written: {error:message}")
-            ) from error
+            failure = said(t"the metadata manifest can't be written: {error:message}")
+            raise StorageFailed(failure) from error
 
     async def verify_for_snapshot(self) -> bool:
         """Like `scrub`, without pauses. Raises DiskNotResponding."""
@@ -706,9 +703,8 @@ class MetadataStore:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT):
                     raise DiskFull from error
                 why = await self._loop.run_in_executor(self._pool, describe, error, path)
-                raise StorageFailed(
-                    said(t"the snapshot could not be made: {why:message}")
-                ) from error
+                failure = said(t"the snapshot could not be made: {why:message}")
+                raise StorageFailed(failure) from error
 
     async def prune_snapshots(self, keep: int, like: str = "*", newest: str = "") -> None:
         """Remove the snapshots whose names match the pattern `like`, except the last `keep` in name

@@ -39,7 +39,7 @@ from garage_lite.core.store.files.following_rules import UNPLANNED, Fate, Follow
 from garage_lite.core.store.files.principal import Kind as PrincipalKind
 from garage_lite.core.store.files.selection import Item, parent_of
 from garage_lite.core.store.files.transfer import NotTransferred, Reason
-from garage_lite.core.text.message import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.folders.claims import Claims
 from garage_lite.core.workers.folders.notes import Notes
@@ -167,8 +167,8 @@ class Run:
 
     def progress(self) -> str:
         done = self.record.done
-        total = format_count(self.record.total.files, "file")
-        return f"{done.files} of {total}, {done.failed} failed"
+        total = self.record.total.files
+        return said(t"{done.files} of {format_count(total, 'file')}, {done.failed} failed")
 
     def cancel(self) -> None:
         """Stop before the next step, unless the job has stopped or has handled its last file."""

@@ -23,7 +23,7 @@ from garage_lite.core.model.accounts import NODE_ADMIN, Account
 from garage_lite.core.ports import Clock, Entropy, Files
 from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.store.password_hash import PasswordHasher
-from garage_lite.core.text.message import coded
+from garage_lite.core.text.message import coded, said
 from garage_lite.core.wire.pairing.protocol import PairingResponder
 from garage_lite.privileged.client import PrivilegedClient
 from garage_lite.privileged.protocol import Refused
@@ -339,7 +339,7 @@ class RequestContext:
         try:
             found = json.loads(await self.body() or b"{}")
         except (ValueError, RecursionError) as error:
-            raise bad_request(f"the body is not valid JSON: {error}") from error
+            raise bad_request(said(t"the body is not valid JSON: {error}")) from error
         if not isinstance(found, dict):
             raise bad_request("the body is not a JSON object")
         self.on_json(found)
