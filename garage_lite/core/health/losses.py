@@ -21,6 +21,7 @@ from blake3 import blake3
 from garage_lite.core.codec import decode, encode, row_decoder
 from garage_lite.core.errors import StorageFailed
 from garage_lite.core.limits import KIB
+from garage_lite.core.text.message import shortened, templates_in, with_templates
 
 TAG: Final = 1
 COPY_BYTES: Final = 64 * KIB
@@ -121,7 +122,7 @@ def unaccepted(losses: Iterable[Loss]) -> Loss | None:
 def with_loss(losses: Sequence[Loss], new: Loss) -> tuple[Loss, ...]:
     """Add a loss, or merge it into the one of its kind. Adding it again changes nothing."""
     old = next((loss for loss in losses if loss.kind is new.kind), replace(new, details=()))
-    details = [text[:_DETAIL_CHARACTERS_MAX] for text in (*old.details, *new.details)]
+    details = [shortened(text, _DETAIL_CHARACTERS_MAX) for text in (*old.details, *new.details)]
     names = tuple(dict.fromkeys((*old.objects, *new.objects)))
     merged = replace(
         old,
@@ -141,8 +142,11 @@ def without(losses: Iterable[Loss], kinds: Collection[LossKind]) -> tuple[Loss, 
 
 
 def encode_copy(generation: int, losses: Sequence[Loss]) -> bytes:
-    """Return a copy of exactly COPY_BYTES. Names that do not fit are left out."""
+    """Return a copy of exactly COPY_BYTES. What does not fit is left out: first the templates by
+    which the details are translated, and then names."""
     most = OBJECTS_MAX
+    details = [each for loss in losses for each in loss.details if _storable(each) == each]
+    templates = templates_in(details)
     while True:
         rows = [
             [
@@ -159,11 +163,14 @@ def encode_copy(generation: int, losses: Sequence[Loss]) -> bytes:
             ]
             for loss in losses
         ]
-        payload = encode(TAG, [generation, rows])
+        payload = encode(TAG, [generation, rows, templates] if templates else [generation, rows])
         if _HEADER_BYTES + len(payload) <= COPY_BYTES:
             header = blake3(payload).digest(_CHECKSUM_BYTES) + len(payload).to_bytes(4, "big")
             return (header + payload).ljust(COPY_BYTES, b"\0")
-        most = most * 3 // 4
+        if templates:
+            templates = {}
+        else:
+            most = most * 3 // 4
 
 
 def _storable(text: str) -> str:
@@ -178,7 +185,8 @@ def decode_copy(copy: bytes) -> tuple[int, tuple[Loss, ...]]:
     payload = copy[_HEADER_BYTES : _HEADER_BYTES + length]
     if blake3(payload).digest(_CHECKSUM_BYTES) != copy[:_CHECKSUM_BYTES]:
         raise StorageFailed("its checksum is wrong")
-    generation, rows, *_ = decode(payload, TAG)
+    generation, rows, *templates = decode(payload, TAG)
+    rows = with_templates(rows, templates[0] if templates else None)
     known = {kind.value: kind for kind in LossKind}  # a newer release may have more
     return generation, tuple(
         Loss(known.get(kind, LossKind.UNREADABLE_RECORD), at, (*details,), (*names,), *more[:6])

@@ -25,6 +25,8 @@ type Value = str | int
 
 _TEMPLATE_FIELD: Final = "{}Code"
 _IS_MESSAGE: Final = "message"
+_INTEGER_MAX: Final = 2**63 - 1
+"""A larger argument is kept as text, because msgpack can't send it."""
 
 
 class MessageText(str):
@@ -78,7 +80,7 @@ def _argument(interpolation: Interpolation[Any]) -> Value:
         return as_message(str(value))
     if conversion or interpolation.format_spec:
         return format(convert(value, conversion), interpolation.format_spec)
-    return value if type(value) is int else str(value)
+    return value if type(value) is int and abs(value) <= _INTEGER_MAX else str(value)
 
 
 def joined(messages: Iterable[str], separator: str = " ") -> str:

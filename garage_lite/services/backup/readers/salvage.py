@@ -59,7 +59,8 @@ class LostRows(NamedTuple):
 
     def describe(self) -> str:
         """For any table but that of the objects."""
-        return f"{_CONTENTS.get(table_of(self.first), 'Some rows are lost')}: {self.cause}."
+        what = _CONTENTS.get(table_of(self.first), "Some rows are lost")
+        return said(t"{what:message}: {self.cause:message}.")
 
     def describe_objects(self, bucket: BucketId) -> str | None:
         """Return None if no object of the bucket is affected."""

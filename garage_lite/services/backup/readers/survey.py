@@ -24,6 +24,7 @@ from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion
 from garage_lite.core.model.rowkeys import Table, bucket_of, table_of, timestamp_of
 from garage_lite.core.table.catalog_check import CatalogCheck
 from garage_lite.core.table.specs import SPECS
+from garage_lite.core.text.message import said
 from garage_lite.services.backup.contents import CATALOG_TABLES, TABLES, blobs_of
 from garage_lite.services.backup.readers.new_store import AffectedObjects
 from garage_lite.services.backup.readers.salvage import LostRows, readable_chunks
@@ -59,7 +60,7 @@ class Survey:
                 continue
             for bucket in sorted(self.buckets | {bucket_of(lost.first)}):
                 if text := lost.describe_objects(bucket):
-                    yield f"{self.catalog.name(bucket)}: {text}"
+                    yield said(t"{self.catalog.name(bucket)}: {text:message}")
 
     def learn(self, rows: list[Row]) -> None:
         for key, value in rows:
