@@ -199,8 +199,11 @@ class ColdUpgrade:
         request = {"version": version, "allowMissingData": False}
         self.first.asked("ClusterLayoutSkipDeadNodes", request)
         self.until(have_others_synced)
-        if not is_layout_stable(self.first):
+        try:
             self.first.asked("ClusterLayoutSkipDeadNodes", request | {"allowMissingData": True})
+        except AssertionError:
+            if not is_layout_stable(self.first):  # The change may end by itself at any moment.
+                raise
         self.until_layout_is(version, self.running())
 
     def until_layout_is(self, version: int, nodes: Sequence[TreeNode]) -> None:

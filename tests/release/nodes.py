@@ -28,6 +28,17 @@ print(f"process {os.getpid()} runs {garage_lite.__path__[0]}", file=sys.stderr, 
 exec(sys.argv.pop(1))
 runpy.run_module("garage_lite", run_name="__main__")
 """
+_FOR_RELEASES = """\
+import errno, socket
+vars(socket).setdefault("TCP_NOTSENT_LOWAT", 25)
+if not hasattr(os, "RWF_NOWAIT"):
+    def preadv(descriptor, buffers, offset, flags=0, *, read=os.preadv):
+        if flags:
+            raise BlockingIOError(errno.EAGAIN, "it is not in the page cache")
+        return read(descriptor, buffers, offset)
+    os.RWF_NOWAIT, os.preadv = 8, preadv
+"""
+"""The first releases need two constants of Debian's Python, which other builds may lack."""
 
 
 def program(tree, preamble=""):
@@ -35,6 +46,8 @@ def program(tree, preamble=""):
 
     `preamble` is Python code that runs first.
     """
+    if tree != ROOT:
+        preamble = _FOR_RELEASES + preamble
     return (sys.executable, "-c", _LAUNCHER, str(tree), preamble)
 
 
