@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from garage_lite.core.health import smart
+from garage_lite.core.text.documents import json_problem
 from garage_lite.core.text.message import from_template
 from garage_lite.services.transfer.client import errors
 from garage_lite.services.transfer.takeover import service, writer
@@ -33,6 +34,7 @@ FROM_TABLES = {
 }
 """The templates that `from_template` gets."""
 FROM_ENUMS = {"compliance", "governance"}
+BAD_JSON = ("{bad", "[1 2]", '{"a" 1}', "[,]", "[] 1", '"a', '"\t"', '"\\q"', "[1,]", "['a']")
 
 
 def untranslated(templates):
@@ -80,6 +82,17 @@ def test_every_reason_for_a_package_rollback_has_a_translation():
     assert untranslated(installer_reasons()) == []
 
 
+def json_causes():
+    for text in BAD_JSON:
+        with pytest.raises(ValueError) as raised:
+            json.loads(text)
+        yield json_problem(raised.value).arguments[0]
+
+
+def test_every_usual_cause_of_bad_json_has_a_translation():
+    assert untranslated(json_causes()) == []
+
+
 def test_every_worker_has_a_translation():
     names = set()
     for path in (SOURCE / "core/workers").rglob("*.py"):
@@ -89,6 +102,7 @@ def test_every_worker_has_a_translation():
 
 def test_every_entry_is_a_message_in_the_source():
     known = everywhere("marked") | everywhere("constant") | FROM_TABLES | FROM_ENUMS
+    known |= set(json_causes())
     known |= installer_reasons() | {os.strerror(number) for number in errno.errorcode}
     assert [english for english in catalog("fr") if english not in known] == []
     assert catalog("en").keys() - catalog("fr").keys() == set()

@@ -77,10 +77,18 @@ def from_template(template: str, *arguments: Value) -> str:
 def _argument(interpolation: Interpolation[Any]) -> Value:
     value, conversion = interpolation.value, interpolation.conversion
     if interpolation.format_spec == _IS_MESSAGE:
-        return as_message(str(value))
+        return _of_error(value) if isinstance(value, OSError) else as_message(str(value))
     if conversion or interpolation.format_spec:
         return format(convert(value, conversion), interpolation.format_spec)
     return value if type(value) is int and abs(value) <= _INTEGER_MAX else str(value)
+
+
+def _of_error(error: OSError) -> MessageText:
+    """The system's description of an error is a message between its number and its paths."""
+    if not error.strerror:
+        return as_message(str(error))
+    before, description, after = str(error).partition(error.strerror)
+    return _message([before, after], [as_message(description)])
 
 
 def joined(messages: Iterable[str], separator: str = " ") -> str:

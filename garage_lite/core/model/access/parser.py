@@ -128,7 +128,7 @@ def unique_members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 def _check_fields(members: Any, known: Collection[str], what: str) -> None:
     if not isinstance(members, dict):
-        raise MalformedPolicy(said(t"{what} must be a JSON object"))
+        raise MalformedPolicy(said(t"{what:message} must be a JSON object"))
     for name in members:
         if name not in known:
             raise MalformedPolicy(said(t"Unknown field {name[:100]!a}"))

@@ -25,7 +25,7 @@ from typing import (
 )
 lazy import difflib
 
-from garage_lite.core.text.message import said, with_code
+from garage_lite.core.text.message import joined, said, with_code
 from garage_lite.web.admin.api.common import NOT_NEGATIVE, UNCHECKED
 from garage_lite.web.admin.protocol.errors import Malformed
 
@@ -164,9 +164,9 @@ def _checked(value: Any, kind: Any, name: str) -> Any:
             return _object(value, members(each), each.__required_keys__, name)
         with suppress(_WrongType):
             return _matching(value, each, marks, name)
-    wanted = " or ".join(_description(each, marks) for each, marks in choices)
-    subject = name if " " in name else f"the field `{name}`"
-    raise Malformed(f"{subject} must be {wanted}")
+    wanted = joined((_description(each, marks) for each, marks in choices), " or ")
+    subject = name if " " in name else said(t"the field `{name}`")
+    raise Malformed(said(t"{subject} must be {wanted}"))
 
 
 def _has_surrogate(value: Any) -> bool:
@@ -224,7 +224,6 @@ def _description(kind: Any, marks: tuple[Any, ...]) -> str:
     if origin is list:
         return "a list of strings" if arguments[0] is str else "a list"
     if kind is int:
-        return (
-            f"a whole number from 0 to {NUMBER_MAX}" if NOT_NEGATIVE in marks else "a whole number"
-        )
+        in_range = said(t"a whole number from 0 to {NUMBER_MAX}")
+        return in_range if NOT_NEGATIVE in marks else "a whole number"
     return {str: "a string", bool: "true or false", float: "a number"}.get(kind, "a JSON object")
