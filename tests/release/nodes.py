@@ -29,7 +29,10 @@ exec(sys.argv.pop(1))
 runpy.run_module("garage_lite", run_name="__main__")
 """
 _FOR_RELEASES = """\
-import errno, socket
+import errno, socket, sqlite3
+def connect(path, timeout=5.0, *, open=sqlite3.connect, **options):
+    return open(path, timeout=timeout, **options)
+sqlite3.connect = connect
 vars(socket).setdefault("TCP_NOTSENT_LOWAT", 25)
 if not hasattr(os, "RWF_NOWAIT"):
     def preadv(descriptor, buffers, offset, flags=0, *, read=os.preadv):
@@ -38,7 +41,8 @@ if not hasattr(os, "RWF_NOWAIT"):
         return read(descriptor, buffers, offset)
     os.RWF_NOWAIT, os.preadv = 8, preadv
 """
-"""The first releases need two constants of Debian's Python, which other builds may lack."""
+"""What earlier releases need of Debian 12's Python, with which they were frozen: SQLite's timeout
+as a positional argument, and two constants that other builds may lack."""
 
 
 def program(tree, preamble=""):

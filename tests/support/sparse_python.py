@@ -4,6 +4,7 @@ The names are those that builds from conda-forge or pyenv, or for other systems,
 """
 
 import importlib
+import os
 import runpy
 import sys
 
@@ -25,6 +26,7 @@ def remove_optional_parts() -> None:
     for module, names in OPTIONAL_NAMES.items():
         for name in names.split():
             vars(importlib.import_module(module)).pop(name, None)
+    os.process_cpu_count = os.cpu_count  # as `os` defines it without sched_getaffinity
     sys.modules.update(dict.fromkeys(OPTIONAL_MODULES))  # None makes an import fail
 
 
