@@ -6,6 +6,7 @@ import os
 import pytest
 
 from garage_lite.core.disk.fs.files import LocalFiles
+from garage_lite.core.errors import Unavailable
 from garage_lite.core.health import losses
 from garage_lite.core.health.losses import Loss, LossKind
 from garage_lite.core.text.message import said
@@ -16,6 +17,7 @@ from garage_lite.services.alerts.state_files import StateFile
 from garage_lite.services.backup.repository import root
 from garage_lite.services.backup.repository.keys import Keys
 from garage_lite.services.backup.repository.retention import Retention
+from garage_lite.services.friends.backend import cause_of
 from garage_lite.updates import package, plan
 from garage_lite.web.server_messages import translate_message
 from tests.privileged.host import SimBox, SimDisk, SimPrivilegedService
@@ -83,6 +85,12 @@ def test_a_package_that_was_rolled_back(tmp_path, monkeypatch):
 def test_an_error_of_another_node(number):
     sent = unpack_error(pack_error("Failed", said(t"{number} does not respond.")))
     assert french(sent.message) == f"{number} ne répond pas."
+
+
+def test_a_friend_sends_only_text():
+    assert french(cause_of(Unavailable(MESSAGE))) == FRENCH
+    assert french(cause_of(unpack_error(pack_error("Failed", MESSAGE)))) == MESSAGE
+    assert french(cause_of(Unavailable(said(t"{'\x1b'} does not respond.")))).startswith("\\x1b")
 
 
 async def test_a_refusal_of_the_privileged_service(tmp_path):

@@ -319,7 +319,10 @@ class LifecycleWorker:
         if self._days.is_paused:
             lines.insert(0, "Paused because the clock jumped ahead")
         if self._unconfirmed is not None:
-            lines.insert(0, f"Waiting for other nodes to confirm the rules: {self._unconfirmed}")
+            lines.insert(
+                0,
+                said(t"Waiting for other nodes to confirm the rules: {self._unconfirmed:message}"),
+            )
         if not run.running:
             return WorkerProgress(freeform=lines if run.day != NEVER else ())
         done = self._bucket_count - len(self._left or ())

@@ -15,7 +15,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.net.rpc.session import CallTimedOut, LinkLost, extend_deadline
 from garage_lite.core.ports import Buffer
 from garage_lite.core.tasks import gather_or_cancel
-from garage_lite.core.text.message import said
+from garage_lite.core.text.message import said, shortened
 from garage_lite.core.text.normalize import printable
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.mux import BUSY, PeerFailed
@@ -305,8 +305,15 @@ def no_space(address: str) -> BackupFailed:
     return BackupFailed(said(t"{address} offers no space for a backup."))
 
 
+def cause_of(error: Exception) -> str:
+    """Return an error's message. A friend's box is not trusted, so its own words are plain text."""
+    short = shortened(str(error), 1000)
+    is_ours = not isinstance(error, PeerFailed) and short.isprintable()
+    return short if is_ours else printable(short[:])
+
+
 def unreachable(address: str, error: Exception) -> BackupFailed:
-    why = printable(str(error)[:1000]) or "no answer"
+    why = cause_of(error) or "no answer"
     if is_refusal(error):
         return BackupFailed(
             said(

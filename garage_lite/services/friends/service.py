@@ -33,7 +33,7 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.repository.backend import BackupFailed
 from garage_lite.services.backup.sources.mounts import forget_root
 from garage_lite.services.friends import carried, carried_home, hosting, protocol, record
-from garage_lite.services.friends.backend import FriendBackend, no_space
+from garage_lite.services.friends.backend import FriendBackend, cause_of, no_space
 from garage_lite.services.friends.codes import (
     SECRET_BYTES,
     Invitation,
@@ -433,7 +433,7 @@ def _addresses_of(link: FriendLink) -> tuple[str, ...]:
 
 
 def _refusal(error: NodeError, code: Invitation | RecoveryCode) -> str:
-    reason, why = getattr(error, "code", None), printable(error.message[:1000])
+    reason, why = getattr(error, "code", None), cause_of(error)
     if reason == protocol.EXPIRED:
         return coded("friend.expired", "The code has expired. Ask your friend for a new one.")
     if reason == protocol.USED:
