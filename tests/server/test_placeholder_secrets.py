@@ -11,7 +11,9 @@ import pytest
 from garage_lite.config import GlobalFlags, embedded_table, from_table
 from garage_lite.core.text.placeholders import is_placeholder
 from tests.release.archives import RELEASES, version_of
+from tests.release.nodes import program
 from tests.release.released_code import extract_release
+from tests.support import process, volume_process
 from tests.support.process import ADMIN_TOKEN, PROGRAM, Key, NodeProcess
 from tests.support.volume_process import VolumeProcess
 from tests.support.waiting import until
@@ -180,8 +182,9 @@ def test_provisioning_creates_nothing_with_a_placeholder(tmp_path, line, message
 def running_0_5_0(node, tmp_path, **options):
     (release,) = (each for each in RELEASES if version_of(each) == "0.5.0")
     with pytest.MonkeyPatch.context() as released:
-        released.chdir(extract_release(release, tmp_path / "old", ["garage_lite"]))
-        released.setenv("PYTHONPATH", os.getcwd())
+        command = program(extract_release(release, tmp_path / "old"))
+        released.setattr(process, "PROGRAM", command)
+        released.setattr(volume_process, "PROGRAM", command)
         with node.running(**options):
             assert "0.5.0" in node.cli("--version")
             yield

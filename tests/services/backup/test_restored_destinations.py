@@ -56,7 +56,7 @@ async def test_the_other_destinations_learn_of_a_new_one_unless_they_are_paused(
 def test_the_wizard_names_each_kind_of_destination_as_text():
     ctx, places = Mock(t=partial(translate, "en")), ("/usb/<b>", "https://s3.example/a", FRIEND)
     schedules = tuple(BackupSchedule(each, DAY, 0) for each in places)
-    ctx.console.node.admin.backups.record = BackupRecord(schedules)
+    ctx.console.node.admin.services.backups.record = BackupRecord(schedules)
     assert re.findall("<li>(.*?)</li>", restore._destinations(ctx)) == [
         "Disk or folder /usb/&lt;b&gt;",
         "S3 server https://s3.example/a",
