@@ -248,7 +248,12 @@ def test_a_key_file_with_a_damaged_start_keeps_its_keys(start):
     keys = ClusterKeys([bytes(32)])
     found = decode_key_file(start + encode_key_file(keys)[len(start) :], "keys")
     assert found.keys.ids() == keys.ids()
-    assert found.problem.startswith("The cluster key file keys is damaged")
+    assert found.problem == "The cluster key file keys is damaged, or is not saved as UTF-8."
+
+
+def test_a_key_file_with_a_wrong_digit_is_only_called_damaged():
+    content = encode_key_file(ClusterKeys([bytes(32)])).replace(b"0\n", b"1\n")
+    assert decode_key_file(content, "keys").problem == "The cluster key file keys is damaged."
 
 
 def test_a_key_file_in_another_encoding_names_the_cause():

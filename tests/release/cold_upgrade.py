@@ -201,9 +201,11 @@ class ColdUpgrade:
         self.until(have_others_synced)
         try:
             self.first.asked("ClusterLayoutSkipDeadNodes", request | {"allowMissingData": True})
-        except AssertionError:
-            if not is_layout_stable(self.first):  # The change may end by itself at any moment.
+        except AssertionError as refusal:
+            # The change may end by itself at any moment.
+            if "only one live cluster layout" not in str(refusal):
                 raise
+            assert is_layout_stable(self.first)
         self.until_layout_is(version, self.running())
 
     def until_layout_is(self, version: int, nodes: Sequence[TreeNode]) -> None:

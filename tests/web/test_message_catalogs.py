@@ -112,9 +112,9 @@ def test_every_translation_has_all_values_and_french_punctuation():
     for english, french in catalog("fr").items():
         values = [f"<{number}>" for number in range(english.count("{}"))]
         shown = translate_message("fr", from_template(english, *values))
+        found = re.findall(r"<\d+>", shown)
         is_reordered = re.search(r"\{\d", french)
-        if not is_reordered:
-            assert re.findall(r"<\d+>", shown) == values, english
+        assert (sorted(set(found)) if is_reordered else found) == values, english
         assert not re.search(r" [:;?!»]|« |\w'\w|grappe|\{(\d|:n)*\}", shown), french
 
 
