@@ -8,7 +8,7 @@ python3 packaging/check.py installtest --help
 from __future__ import annotations
 
 import argparse
-import runpy
+import importlib
 import sys
 
 import release
@@ -36,7 +36,7 @@ def main() -> None:
         # This may restart the program in .venv, so it needs the complete command line.
         release.with_packages()
     sys.argv = [f"{sys.argv[0]} {name}", *sys.argv[2:]]
-    runpy.run_module(f"checks.{name}", run_name="__main__")
+    importlib.import_module(f"checks.{name}").main()
 
 
 if __name__ == "__main__":

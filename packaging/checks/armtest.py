@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Build the release for ARM, test it under emulation, and record the outcome.
 
     python3 packaging/check.py armtest arm64 armhf
@@ -84,7 +83,3 @@ def with_row(text: str, arch: str, line: str) -> str:
     without = re.sub(rf"^\| {arch} \|.*\n", "", text, flags=re.MULTILINE)
     rows = [*without.splitlines(), line]
     return "\n".join(rows) + "\n"
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Test an ARM program on an emulated board with Debian's ARM kernel and 1 GiB of memory.
 
     python3 packaging/check.py boardtest arm64 dist/garage-lite-0.7.0-arm64
@@ -129,7 +128,3 @@ def main() -> None:
     arguments = parser.parse_args()
     roots.require_root()
     try_on_board(arguments.arch, arguments.program.resolve())
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Test that an image comes back by itself after power cuts, a bad kernel, a hang and damage.
 
     python3 packaging/check.py boottest dist/garage-lite-0.7.0-amd64.img.xz
@@ -383,7 +382,3 @@ def main() -> None:
             sys.stderr.write(bench.box.console.read_text(errors="replace")[-6000:])
             raise SystemExit(f"{image.name}, seed {arguments.seed}: {failure}") from failure
     print(f"{image.name} comes back by itself after: {', '.join(arguments.steps)}")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Test that an image boots, can be set up, and keeps its objects.
 
     python3 packaging/check.py imagetest dist/garage-lite-0.7.0-amd64.img.xz
@@ -595,7 +594,3 @@ def main() -> None:
                 sys.stderr.write(shown.read_bytes()[-6000:].decode(errors="replace"))
             raise SystemExit(f"{image.name}: {failure}") from failure
     print(f"{image.name} starts, sets itself up and keeps what it stores")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Test installing, running, backing up, upgrading and removing the Debian package.
 
     python3 packaging/check.py installtest dist/garage-lite_0.7.0_amd64.deb
@@ -525,7 +524,3 @@ def main() -> None:
     for suite in arguments.suite or SUITES:
         try_on(suite, arguments.package.resolve(), arguments.key, cache, arguments.old)
     print(f"{arguments.package.name} installs, upgrades and goes as it should")
-
-
-if __name__ == "__main__":
-    main()

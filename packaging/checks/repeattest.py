@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Check that a build is reproducible.
 
     python3 packaging/check.py repeattest dist/garage-lite_0.7.0_amd64.deb
@@ -59,7 +58,3 @@ def main() -> None:
     if different:
         raise SystemExit(f"built again, these have other bytes: {', '.join(different)}")
     print(f"built again to the same bytes: {', '.join(names)}")
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Run a program as a small board would: 160 MiB of memory, and a quarter of one core.
 
     python3 packaging/check.py smallboard dist/garage-lite-0.7.0-amd64 server
@@ -61,7 +60,3 @@ def join(groups: Path, name: str, settings: dict[str, str]) -> None:
     for setting, value in settings.items():
         (group / setting).write_text(value)
     (group / "cgroup.procs").write_text(str(os.getpid()))
-
-
-if __name__ == "__main__":
-    main()

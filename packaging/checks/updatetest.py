@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Test a rolling update from one build to the next while clients use the cluster.
 
     python3 packaging/check.py updatetest --key release.key dist/garage-lite-0.7.0-amd64
@@ -57,7 +56,3 @@ def main() -> None:
             ],
             settings={**os.environ, "TESTED_UPDATE": f"{program}:{update}"},
         )
-
-
-if __name__ == "__main__":
-    main()

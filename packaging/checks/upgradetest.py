@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Test that a box of the previous release reaches this version: by an update, and with a new card.
 
     python3 packaging/check.py upgradetest OLD/garage-lite-0.6.0-amd64.img.xz \\
@@ -236,7 +235,3 @@ def main() -> None:
                 sys.stderr.write(shown.read_bytes()[-3000:].decode(errors="replace"))
             raise SystemExit(f"{image.name}: {failure}") from failure
     print(f"a box of {old_image.name} reaches {image.name} both ways, and keeps what it has")
-
-
-if __name__ == "__main__":
-    main()
