@@ -14,8 +14,10 @@ without a version to the oldest one, so a function behaves the same on every gli
 
 from __future__ import annotations
 
+import ctypes
 import os
 import re
+import shutil
 import struct
 import subprocess
 from collections.abc import Iterator
@@ -143,6 +145,18 @@ def adapt(library: Path) -> None:
             elf.redirect(index, OLDER_NAMES[name])
     if replaced:
         library.write_bytes(elf.data)
+
+
+def copy_adapted(library: Path, copy: Path) -> None:
+    """Make an adapted copy of a library, and load it. Raises OSError if it lacks a function.
+
+    Python is built against newer libraries than the build root gives it, so a missing function
+    would otherwise show only when a node calls it.
+    """
+    copy.parent.mkdir(parents=True, exist_ok=True)
+    shutil.copy(library, copy)
+    adapt(copy)
+    ctypes.CDLL(copy, os.RTLD_NOW)
 
 
 def _replace_new_versions(elf: _Elf, file_name: str) -> set[int]:

@@ -59,6 +59,21 @@ def test_an_adapted_library_loads_and_calls_the_older_functions(tmp_path: Path) 
     assert loaded.number(b"0b101") == 0
 
 
+def test_a_copy_is_adapted_and_its_original_stays(tmp_path: Path) -> None:
+    library, copy = too_new(tmp_path), tmp_path / "adapted" / "copy.so"
+    before = library.read_bytes()
+    old_glibc.copy_adapted(library, copy)
+    assert ctypes.CDLL(copy).number(b"0x2a") == 42
+    assert library.read_bytes() == before
+
+
+def test_a_function_that_no_library_has_ends_the_build(tmp_path: Path) -> None:
+    source = "int only_in_newer(void); int call(void) { return only_in_newer(); }"
+    library = linked(tmp_path, {"GLIBC_2.17": ("clock_getres",)}, source)
+    with pytest.raises(OSError, match="undefined symbol: only_in_newer"):
+        old_glibc.copy_adapted(library, tmp_path / "copy.so")
+
+
 @pytest.mark.parametrize("options", WIDTHS)
 def test_readelf_accepts_a_library_only_once_it_is_adapted(tmp_path: Path, options) -> None:
     library = too_new(tmp_path, options)
