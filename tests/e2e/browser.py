@@ -44,10 +44,22 @@ SCREENS: Final = os.environ.get("SCREENSHOTS")
 WIDE: Final[ViewportSize] = {"width": 1280, "height": 900}
 NARROW: Final[ViewportSize] = {"width": 360, "height": 740}
 
+_DISABLED_FEATURES: Final = (
+    # Each window would load the address bar's suggestions, which triples its CPU time.
+    *("WebUIOmniboxPopup", "WebUIOmniboxAimPopup"),
+    # This list replaces Playwright's. It needs these off to control the browser,
+    *("AvoidUnnecessaryBeforeUnloadCheckSync", "AvoidCorsURLLoaderRestartOnRedirect"),
+    *("DestroyProfileOnBrowserClose", "HttpsFirstBalancedModeAutoEnable", "HttpsUpgrades"),
+    *("PaintHolding", "SuppressFullscreenFromUnfocusedView", "ThirdPartyStoragePartitioning"),
+    # and these would try to reach other hosts.
+    *("AimEnabled", "LensOverlay", "MediaRouter", "NetworkTimeServiceQuerying"),
+    *("OptimizationHints", "PreconnectToSearch"),
+)
 _ARGUMENTS: Final = (
     "--no-sandbox",  # tests may run as root, which the sandbox does not allow
     "--disable-dev-shm-usage",
     "--disable-gpu",
+    f"--disable-features={','.join(_DISABLED_FEATURES)}",
 )
 _LOOPBACK_NAMES: Final = {NAME: "127.0.0.1", f"*.{NAME}": "127.0.0.1"}
 
