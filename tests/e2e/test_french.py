@@ -6,6 +6,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
+from garage_lite.core.text.message import said
 from garage_lite.web.i18n import translate
 from tests.e2e.browser import in_french, picture
 from tests.e2e.files_page import choose, header
@@ -55,10 +56,12 @@ def test_an_error_is_translated_by_its_code(french_page, watched):
 
 
 def test_the_end_of_a_retention_is_formatted(french_page):
-    locked = "Access Denied because the version is protected by Object Lock in compliance mode"
-    error = in_french(
-        {"code": "AccessDenied", "message": f"{locked} until 2031-06-15T12:00:00.000Z."}
+    mode, until = "compliance", "2031-06-15T12:00:00.000Z"
+    locked = said(
+        t"Access Denied because the version is protected by Object Lock in {mode:message} mode"
+        t" until {until}."
     )
+    error = in_french({"code": "AccessDenied", "message": locked})
     script = 'async (text) => (await import("/static/api.js")).responseError(403, text).text'
     found = french_page.evaluate(script, json.dumps(error))
     assert re.search(r"en mode conformité jusqu.au 1[56] juin 2031", found), found
@@ -68,7 +71,8 @@ def test_a_failed_test_alert_is_translated(french_page, node):
     """The node's answers are replaced, so that no alert is sent."""
     page = french_page
     settings = {"webhook": {"host": "nas"}, "mail": None, "awaySeconds": 300}
-    sent = [{"by": "webhook", "error": "nas does not respond."}]
+    host = "nas"
+    sent = [{"by": "webhook", "error": said(t"{host} does not respond.")}]
     page.route("**/v2/GetAlertSettings", lambda route: route.fulfill(json=settings))
     page.route("**/v2/SendTestAlert", lambda route: route.fulfill(json=in_french(sent)))
     page.goto(f"{node.url}/#/settings/alerts")
