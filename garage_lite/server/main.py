@@ -20,6 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import partial
+from types import FunctionType
 from typing import Final
 
 from garage_lite import __version__
@@ -146,6 +147,7 @@ def startup_error_message(error: GarageLiteError) -> str:
 def tune_interpreter() -> None:
     """Adjust interpreter defaults that are too slow or use too much memory on a small board."""
     share_one_heap()
+    _drop_function_annotations()
     raise_open_files_limit()
     prefer_fastest_cipher()
     # Switch threads often, so that a busy background thread does not delay requests.
@@ -157,6 +159,16 @@ def tune_interpreter() -> None:
     # With asyncio's default of 256 KiB, 100 clients would use 25 MiB.
     sslproto.SSLProtocol.max_size = TLS_RECEIVE_BYTES
     cipher_in_threads(usable_cores() >= THREADED_CIPHER_CORES_MIN)
+
+
+def _drop_function_annotations() -> None:
+    """Free 5 MiB in a node that runs from source. The built programs are compiled without them.
+
+    Python keeps a second function for each annotated one, and a node never calls it.
+    """
+    for each in gc.get_objects():
+        if type(each) is FunctionType:
+            each.__annotate__ = None
 
 
 def widen_default_executor() -> None:

@@ -93,3 +93,14 @@ def test_an_idle_node_loads_nothing_for_features_that_are_off(tmp_path):
     assert "garage_lite.web.console.app" in loaded
     assert not set(UNLOADED) & set(loaded)
     assert all(map(find_spec, UNLOADED)), "a listed module was renamed"
+
+
+def test_a_node_keeps_no_annotations_of_the_functions_that_it_starts_with(tmp_path):
+    code = """
+from garage_lite.server.main import run_server, tune_interpreter
+print(run_server.__annotate__ is None)
+tune_interpreter()
+print(run_server.__annotate__ is None)
+"""
+    authority, _ = make_certificate(tmp_path, "trusted")
+    assert words_printed(code, authority) == ["False", "True"]
