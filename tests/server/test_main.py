@@ -61,6 +61,16 @@ UNLOADED = (
     "garage_lite.core.workers.folders",
     "garage_lite.web.k2v",
     "garage_lite.web.site.service",
+    "garage_lite.core.cluster.table.paxos_proposer",
+    "garage_lite.core.disk.pack.scan",
+    "garage_lite.core.store.restore_checks",
+    "garage_lite.core.wire.discovery.reachability",
+    "garage_lite.core.wire.pairing.invitation",
+    "garage_lite.core.workers.block.repair",
+    "garage_lite.core.workers.bucket_purge",
+    "garage_lite.web.admin.markdown",
+    "garage_lite.web.admin.prometheus",
+    "garage_lite.web.s3.auth.post_policy",
 )
 """Modules and packages of features that are off."""
 
@@ -91,7 +101,7 @@ def test_an_idle_node_loads_nothing_for_features_that_are_off(tmp_path):
     authorities, *loaded = words_printed(REPORTS_WHEN_READY, authority, *arguments)
     assert int(authorities) <= 2, "only the two contexts that aiohttp makes on import"
     assert "garage_lite.web.console.app" in loaded
-    assert not set(UNLOADED) & set(loaded)
+    assert set(UNLOADED) & set(loaded) == set()
     assert all(map(find_spec, UNLOADED)), "a listed module was renamed"
 
 

@@ -29,8 +29,8 @@ from typing import Final, NamedTuple
 
 from garage_lite.core.errors import InvariantBroken, NotAllowedHere
 from garage_lite.core.ids import PARTITIONS
-from garage_lite.core.layout.flow import FlowGraph
 from garage_lite.core.text.message import said
+lazy from garage_lite.core.layout.flow import FlowGraph
 
 _SOURCE: Final = 0
 _SINK: Final = 1

@@ -12,10 +12,10 @@ from enum import Enum
 from typing import NamedTuple
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.links import Links
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import place_of
 from garage_lite.core.quorum import Consistency, quorums
+lazy from garage_lite.core.layout.links import Links
 
 
 class Survival(Enum):

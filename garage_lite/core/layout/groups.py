@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.election import is_majority
 from garage_lite.core.layout.history import RETIRED_MAX, LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
 from garage_lite.core.layout.version import LayoutVersion, compute
+lazy from garage_lite.core.layout.election import is_majority
 
 
 def is_storage_majority(version: LayoutVersion, nodes: Collection[NodeId]) -> bool:

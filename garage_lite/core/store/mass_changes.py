@@ -41,7 +41,7 @@ from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.change_records import ChangeRecords
 from garage_lite.core.store.listing.contents import has_contents
 from garage_lite.core.store.listing.service import Listing
-from garage_lite.core.store.restore_checks import history_start_ms
+lazy from garage_lite.core.store.restore_checks import history_start_ms
 
 log = logging.getLogger(__name__)
 

@@ -39,7 +39,6 @@ from garage_lite.core.model.objects import MOVED, ObjectVersion
 from garage_lite.core.model.policy import PUBLIC_READ
 from garage_lite.core.model.tags import from_attributes
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.store.timeline import (
     ORIGINAL_SINCE,
     RESTORED_FROM,
@@ -50,6 +49,7 @@ from garage_lite.core.store.timeline import (
     marks_move_of,
     origin_of,
 )
+lazy from garage_lite.core.store.restore_checks import RestorePoint
 
 WANTED_MAX: Final = 1000
 """Renames can put any number of files under one key. Those beyond this number are only counted."""

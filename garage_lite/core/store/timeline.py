@@ -26,7 +26,7 @@ from garage_lite.core.model.lifecycle import NONCURRENT_SINCE
 from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.model.system_files import is_temp_file
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.store.restore_checks import RestorePoint
+lazy from garage_lite.core.store.restore_checks import RestorePoint
 
 _SAVE_MS: Final = 3_600_000
 NEVER_MS: Final = 2**62

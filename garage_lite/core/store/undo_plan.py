@@ -23,7 +23,6 @@ from garage_lite.core.model.former_names import FormerPath, former_paths, moved_
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.model.system_files import is_programs_own
 from garage_lite.core.store.listing.pages import VersionEntry
-from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.store.restore_plan import KeyPlan, KeyPlanner, Missed, Rules, Wanted
 from garage_lite.core.store.timeline import (
     NEVER_MS,
@@ -33,6 +32,7 @@ from garage_lite.core.store.timeline import (
     origin_of,
     saved_ms,
 )
+lazy from garage_lite.core.store.restore_checks import RestorePoint
 
 UNDONE: Final = "undone"
 """The attribute of a version that an Undo has copied to another key: the time of its loss."""

@@ -26,12 +26,12 @@ from garage_lite.core.store.copy import Copies
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.multipart.service import Uploads
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_checks import RestoreWarning
 from garage_lite.core.text.message import from_template, said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.runtime.job import Job, JobState
 from garage_lite.core.workers.runtime.job_files import JobFiles, JobStore
 from garage_lite.core.workers.runtime.runner import WorkerRunner
+lazy from garage_lite.core.store.restore_checks import RestoreWarning
 
 log = logging.getLogger(__name__)
 

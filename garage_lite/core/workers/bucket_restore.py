@@ -22,16 +22,6 @@ from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.listing.listable import Listable
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.objects.quotas import read_counters
-from garage_lite.core.store.restore_checks import (
-    CLOCK_WARNING,
-    RESTART_WARNING,
-    RestorePoint,
-    check_point,
-    check_versioning,
-    history_start_ms,
-    may_be_later,
-    warnings_for,
-)
 from garage_lite.core.store.restore_plan import (
     GoingBack,
     KeyPlan,
@@ -46,7 +36,6 @@ from garage_lite.core.tasks import gather_or_cancel
 from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
 from garage_lite.core.workers.bucket_jobs import BucketJob, BucketReport, JobServices
-from garage_lite.core.workers.restore_actions import RestoreActions
 from garage_lite.core.workers.restore_progress import (
     Phase,
     RestoreProgress,
@@ -54,6 +43,17 @@ from garage_lite.core.workers.restore_progress import (
     new_undo,
     settle_alerts,
 )
+lazy from garage_lite.core.store.restore_checks import (
+    CLOCK_WARNING,
+    RESTART_WARNING,
+    RestorePoint,
+    check_point,
+    check_versioning,
+    history_start_ms,
+    may_be_later,
+    warnings_for,
+)
+lazy from garage_lite.core.workers.restore_actions import RestoreActions
 
 ADMINISTRATOR: Final = Principal(Kind.ADMINISTRATOR, None)
 PAGE_VERSIONS: Final = 500

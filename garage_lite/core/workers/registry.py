@@ -29,7 +29,6 @@ from garage_lite.core.workers.block.presence import (
     awaits_blocks,
     distrust_lost_blocks,
 )
-from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 from garage_lite.core.workers.block.reclaim import ReclaimWorker
 from garage_lite.core.workers.block.resync import ResyncQueue, ResyncWorker
 from garage_lite.core.workers.block.scrub import ScrubWorker
@@ -57,6 +56,7 @@ lazy from garage_lite.core.workers.block.backup_repair import BackupRepair
 lazy from garage_lite.core.workers.block.bulk_fetch import BulkFetch
 lazy from garage_lite.core.workers.block.emptying.healing import Healers
 lazy from garage_lite.core.workers.block.emptying.service import EmptyingJobs, EmptyingStatus
+lazy from garage_lite.core.workers.block.rebalance import BlockRepairWorker
 lazy from garage_lite.core.workers.block_files.convert import ConversionWorker
 
 

@@ -7,11 +7,6 @@ from enum import StrEnum
 
 from garage_lite.core.model.authors import Period
 from garage_lite.core.model.buckets import Bucket
-from garage_lite.core.store.restore_checks import (
-    LINK_WARNING,
-    RESTART_WARNING,
-    RestorePoint,
-)
 from garage_lite.core.store.restore_plan import (
     Missed,
     Placement,
@@ -21,6 +16,11 @@ from garage_lite.core.store.undo_plan import Day, UndoFacts, add_days
 from garage_lite.core.store.versions.placing import Place
 from garage_lite.core.store.versions.undo_check import undo_facts
 from garage_lite.core.workers.bucket_jobs import BucketJob
+lazy from garage_lite.core.store.restore_checks import (
+    LINK_WARNING,
+    RESTART_WARNING,
+    RestorePoint,
+)
 
 
 class Phase(StrEnum):

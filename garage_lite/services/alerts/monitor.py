@@ -22,7 +22,6 @@ from garage_lite.core.health.events import (
     still_open,
     to_announce,
 )
-from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.core.tasks import cancel_and_wait, wait_for_event
 from garage_lite.services.alerts.dispatcher import Dispatcher
 from garage_lite.services.alerts.operations import WithAlerts, destinations
@@ -30,6 +29,7 @@ from garage_lite.services.alerts.service import AlertService
 from garage_lite.web.admin.handlers.event_log import EventLog
 from garage_lite.web.admin.handlers.full_quotas import recall_refusals
 from garage_lite.web.admin.handlers.health_probes import observe
+lazy from garage_lite.core.store.share_links import ShareLinks
 
 log = logging.getLogger(__name__)
 

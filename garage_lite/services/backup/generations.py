@@ -17,7 +17,6 @@ from garage_lite.services.backup.host import Host
 from garage_lite.services.backup.location import Claimant, Location
 from garage_lite.services.backup.opening import format1
 from garage_lite.services.backup.opening.connect import Repository, claim_repository
-from garage_lite.services.backup.readers.format1 import Format1Reader
 from garage_lite.services.backup.readers.format2 import Format2Reader
 from garage_lite.services.backup.readers.interface import GenerationReader, Needs
 from garage_lite.services.backup.repository.backend import (
@@ -31,6 +30,7 @@ from garage_lite.services.backup.repository.retention import COUNT_MAX, Retentio
 from garage_lite.services.backup.repository.root import Generation, Root
 from garage_lite.services.backup.repository.second_copies import need_twice, store_twice
 from garage_lite.services.backup.repository.tables import Chunk, Row, visit_rows
+lazy from garage_lite.services.backup.readers.format1 import Format1Reader
 
 log = logging.getLogger(__name__)
 

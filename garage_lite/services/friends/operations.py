@@ -10,13 +10,13 @@ from typing import Final, Literal
 from garage_lite.context.node import NodeContext
 from garage_lite.core.errors import NodeError
 from garage_lite.core.text.message import coded
-from garage_lite.core.wire.discovery.reachability import are_local
 from garage_lite.core.workers.runtime.lazy import Lazy
 from garage_lite.services.backup.api.operations import WithBackups
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import available, bad_request
 from garage_lite.web.admin.protocol.fields import format_date, format_optional_date
 from garage_lite.web.admin.protocol.operation import changes, reads
+lazy from garage_lite.core.wire.discovery.reachability import are_local
 lazy from garage_lite.services.friends.codes import decode
 lazy from garage_lite.services.friends.protocol import Status
 lazy from garage_lite.services.friends.record import normal_name, suggested_name

@@ -19,7 +19,7 @@ from html import escape
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from garage_lite.web.admin.markdown import anchor_of, sections, title_of, to_html
+lazy from garage_lite.web.admin.markdown import anchor_of, sections, title_of, to_html
 
 DIRECTORY: Final = Path(__file__).parent.parent / "manual"
 PATH: Final = "/manual/"

@@ -27,8 +27,8 @@ from garage_lite.core.store.objects.memory_budget import MemoryBudget
 from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.web.admin.handlers.cluster import health
 from garage_lite.web.admin.handlers.disks import as_shown
-from garage_lite.web.admin.prometheus import Exposition, Sample
 lazy from garage_lite.core.store.objects.website_cache import WebsiteCache
+lazy from garage_lite.web.admin.prometheus import Exposition, Sample
 
 _LISTENERS: Final = {
     "api_s3": "API calls to the various S3 API endpoints",

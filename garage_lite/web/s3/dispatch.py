@@ -23,7 +23,6 @@ from garage_lite.web.s3.auth.permissions import (
     check_owner,
     hide_existence,
 )
-from garage_lite.web.s3.auth.post_signature import verify_form
 from garage_lite.web.s3.auth.sigv2 import (
     HEADER_PREFIX,
     is_presigned_v2,
@@ -66,6 +65,7 @@ from garage_lite.web.s3.protocol.unsupported import (
     check_parameters,
     operation_error,
 )
+lazy from garage_lite.web.s3.auth.post_signature import verify_form
 
 Handler = Callable[[S3Context, S3Request], Awaitable[HttpResponse]]
 

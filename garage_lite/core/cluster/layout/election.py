@@ -13,14 +13,6 @@ from typing import Any, Final
 from garage_lite.core.disk.replica import Replica
 from garage_lite.core.errors import GarageLiteError, InvalidArgument, Unavailable
 from garage_lite.core.ids import NodeId
-from garage_lite.core.layout.election import (
-    Ballot,
-    Vote,
-    electorate,
-    is_majority,
-    majority,
-    to_propose,
-)
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.model.rowkeys import Table, local_row
 from garage_lite.core.net.rpc.peers import Cluster
@@ -29,6 +21,14 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.table.schema import Update
 from garage_lite.core.text.message import said
 from garage_lite.core.wire.send_queue import URGENT
+lazy from garage_lite.core.layout.election import (
+    Ballot,
+    Vote,
+    electorate,
+    is_majority,
+    majority,
+    to_propose,
+)
 
 PROMISE: Final = "layout/promise"
 ACCEPT: Final = "layout/accept"

@@ -23,7 +23,6 @@ from garage_lite.core.cluster.table.paxos_acceptor import (
     PaxosAcceptorService,
     read_registers,
 )
-from garage_lite.core.cluster.table.paxos_proposer import Proposer, rules_of, voters
 from garage_lite.core.cluster.table.quorum_io import LayoutOutdated, PullLayout, retry_on_new_layout
 from garage_lite.core.errors import (
     NodeError,
@@ -58,6 +57,7 @@ from garage_lite.core.quorum import Consistency
 from garage_lite.core.table.preconditions import Precondition
 from garage_lite.core.table.schema import View
 from garage_lite.core.tasks import TaskSet, gather_or_cancel
+lazy from garage_lite.core.cluster.table.paxos_proposer import Proposer, rules_of, voters
 
 DECIDE_SECONDS: Final = 20.0
 """Deadline for an operation that keeps being preempted or finds no quorum."""

@@ -58,7 +58,6 @@ from garage_lite.core.disk.pack.index import (
 )
 from garage_lite.core.disk.pack.lookup import PackLookup
 from garage_lite.core.disk.pack.rescan import PackRescan
-from garage_lite.core.disk.pack.scan import ScanResult, scan_pack, verify_record
 from garage_lite.core.disk.pack.writes import Packs, PackWrite
 from garage_lite.core.errors import NodeError, StorageFailed
 from garage_lite.core.ids import BlockHash
@@ -66,6 +65,7 @@ from garage_lite.core.limits import MIB
 from garage_lite.core.ports import Files, OpenMode
 from garage_lite.core.table.schema import Change, Removal
 from garage_lite.core.text.message import said
+lazy from garage_lite.core.disk.pack.scan import ScanResult, scan_pack, verify_record
 
 log = logging.getLogger(__name__)
 

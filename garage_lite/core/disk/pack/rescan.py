@@ -33,11 +33,11 @@ from garage_lite.core.disk.pack.index import (
     set_location,
     set_state,
 )
-from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
 from garage_lite.core.errors import DamagedRow, DiskUnavailable, StorageFailed
 from garage_lite.core.limits import MIB
 from garage_lite.core.ports import File, OpenMode
 from garage_lite.core.table.schema import Change
+lazy from garage_lite.core.disk.pack.scan import ScanResult, scan_pack
 
 log = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from garage_lite.core.text.message import coded, said
 from garage_lite.core.wire.address import TcpAddress
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.members import AdmissionMode, Members, MemberStatus, read_members
-from garage_lite.core.wire.pairing.invitation import (
+lazy from garage_lite.core.wire.pairing.invitation import (
     SECRET_BYTES,
     Invitation,
     invitation_id,

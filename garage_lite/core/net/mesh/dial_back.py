@@ -20,9 +20,9 @@ from garage_lite.core.net.rpc.session import RpcRequest
 from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.text.message import shortened
 from garage_lite.core.wire.address import Peer, TcpAddress
-from garage_lite.core.wire.discovery.reachability import DialAttempt, DialBackResult
 from garage_lite.core.wire.frames import WireDamaged
 from garage_lite.core.wire.peer_book import ADDRESSES_MAX, read_address
+lazy from garage_lite.core.wire.discovery.reachability import DialAttempt, DialBackResult
 
 DIAL_BACK: Final = "reach/dial"
 DIAL_SECONDS: Final = 8.0

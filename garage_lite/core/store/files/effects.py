@@ -36,7 +36,7 @@ from garage_lite.core.store.files.following_rules import Fate, Follower, Plan
 from garage_lite.core.store.files.principal import Principal
 from garage_lite.core.store.files.rights import Rights
 from garage_lite.core.store.files.selection import Selection, parent_of
-from garage_lite.core.store.share_links import LinkKind, ShareLink, bucket_links, may_share
+lazy from garage_lite.core.store.share_links import LinkKind, ShareLink, bucket_links, may_share
 
 SAMPLES_MAX: Final = 64
 _LATEST: Final = 1 << 62

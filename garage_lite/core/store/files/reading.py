@@ -9,7 +9,7 @@ from garage_lite.core.model.objects import ObjectVersion
 from garage_lite.core.store.files.rights import not_yours
 from garage_lite.core.store.files.scope import Scope
 from garage_lite.core.store.objects.reader import ByteStream
-from garage_lite.core.store.share_links import LinkKind, ShareLink
+lazy from garage_lite.core.store.share_links import LinkKind, ShareLink
 
 
 class File(NamedTuple):

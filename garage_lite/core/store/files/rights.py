@@ -41,9 +41,9 @@ from garage_lite.core.ports import Clock
 from garage_lite.core.store.catalog.cache import CatalogCache
 from garage_lite.core.store.files.principal import Client, Kind, Principal
 from garage_lite.core.store.listing.listable import Listable
-from garage_lite.core.store.share_links import LINK_ACTIONS, LinkKind, ShareLink
 from garage_lite.core.text.message import coded
 lazy from garage_lite.core.model.access.identity import Identity
+lazy from garage_lite.core.store.share_links import LINK_ACTIONS, LinkKind, ShareLink
 
 _OF_CLIENT: Final = {
     conditions.SOURCE_IP: "address",

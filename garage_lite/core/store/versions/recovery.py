@@ -23,11 +23,11 @@ from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.delete import DeleteKey
 from garage_lite.core.store.objects.requests import ANY, WriteCondition
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_checks import check_versioning
 from garage_lite.core.store.restore_plan import restored_acl
 from garage_lite.core.store.timeline import ORIGIN, ORIGINAL_SINCE, RESTORED_FROM, Origin
 from garage_lite.core.store.versions.scan import START, page_after
 from garage_lite.core.text.message import coded, said
+lazy from garage_lite.core.store.restore_checks import check_versioning
 
 QUOTA_FACTOR: Final = 2
 """Damage may have filled a quota, and undoing it adds at most as much again."""

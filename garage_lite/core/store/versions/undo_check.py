@@ -9,12 +9,12 @@ from garage_lite.core.model.buckets import Bucket
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_checks import RestorePoint, history_start_ms
 from garage_lite.core.store.restore_plan import KeyPlan, PlanReader
 from garage_lite.core.store.undo_plan import Reach, Undo, UndoFacts, UndoPlan
 from garage_lite.core.store.versions.placing import Placer
 from garage_lite.core.store.versions.scan import START, page_after
 lazy from garage_lite.core.store.mass_changes import MassChanges
+lazy from garage_lite.core.store.restore_checks import RestorePoint, history_start_ms
 
 
 class UndoCheck(NamedTuple):

@@ -36,9 +36,9 @@ from garage_lite.core.model.rowkeys import BLOCK_HASH, Table, after_prefix
 from garage_lite.core.tasks import wait_for_event
 from garage_lite.core.text.message import said
 from garage_lite.core.text.plurals import format_count
-from garage_lite.core.workers.block.rebalance import walk_packs
 from garage_lite.core.workers.block.resync import ResyncQueue
 from garage_lite.core.workers.runtime.runner import BUSY, IDLE, StepResult, WorkerProgress
+lazy from garage_lite.core.workers.block.rebalance import walk_packs
 
 QUEUE_BLOCKS: Final = 512
 """Number of blocks queued in one record."""

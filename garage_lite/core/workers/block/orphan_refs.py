@@ -58,8 +58,8 @@ from garage_lite.core.model.rowkeys import (
 from garage_lite.core.table.schema import Update
 from garage_lite.core.tasks import map_bounded, wait_for_event
 from garage_lite.core.text.message import said
-from garage_lite.core.workers.runtime.repair import quorums_intersect
 from garage_lite.core.workers.runtime.runner import IDLE, StepResult, WorkerProgress, WorkerState
+lazy from garage_lite.core.workers.runtime.repair import quorums_intersect
 
 POLL_SECONDS: Final = 60.0
 BATCH: Final = 64

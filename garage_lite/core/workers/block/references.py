@@ -31,7 +31,7 @@ from garage_lite.core.model.objects import LiveVersionFilter, ObjectVersion, Ver
 from garage_lite.core.model.rowkeys import Table, after_prefix, partition_prefix
 from garage_lite.core.store.notifications import bucket_name
 from garage_lite.core.table.schema import Update, View
-from garage_lite.core.workers.block.rebalance import walk
+lazy from garage_lite.core.workers.block.rebalance import walk
 
 BATCH: Final = 64
 

@@ -36,8 +36,8 @@ from garage_lite.core.model.rowkeys import CascadeKind, Table, after_prefix, in_
 from garage_lite.core.model.uploads import Upload, UploadPart, UploadState
 from garage_lite.core.store.catalog.alias_check import find_alias_inconsistencies
 from garage_lite.core.table.schema import Change, Update
-from garage_lite.core.workers.runtime.repair import yield_to_loop
 from garage_lite.core.workers.table.cascade import CONFIRMED
+lazy from garage_lite.core.workers.runtime.repair import yield_to_loop
 
 SLICE_IDS: Final = 50_000
 """Maximum ids in memory, at about 100 bytes each. Each slice costs one scan of its bucket."""

@@ -34,8 +34,6 @@ from garage_lite.core.text.message import joined, said, with_code
 from garage_lite.node import Node
 from garage_lite.services.backup.backends.folder import DAMAGE_FOUND
 from garage_lite.services.backup.check.repair import VerifyLater
-from garage_lite.services.backup.check.verify import verify
-from garage_lite.services.backup.check.walk import Resumable
 from garage_lite.services.backup.create.run import create
 from garage_lite.services.backup.due import (
     check_share,
@@ -64,6 +62,8 @@ from garage_lite.services.backup.sources.running import metadata_disk, node_clai
 from garage_lite.services.backup.sources.source import BackupSource
 from garage_lite.services.transfer.mirror.bandwidth import normal_bandwidth
 lazy from garage_lite.services.backup.backends.versioning import expire_old_versions
+lazy from garage_lite.services.backup.check.verify import verify
+lazy from garage_lite.services.backup.check.walk import Resumable
 lazy from garage_lite.web.admin.api.backup import BackupGenerations
 
 log = logging.getLogger(__name__)

@@ -23,7 +23,6 @@ from garage_lite.services.backup.history import NodeHistory, ancestry_of
 from garage_lite.services.backup.host import Host, InThread, threads
 from garage_lite.services.backup.location import Claimant
 from garage_lite.services.backup.repository.backend import BackupFailed
-from garage_lite.services.backup.sources.cluster import ClusterSource
 from garage_lite.services.backup.sources.snapshot import NO_LAYOUT, Snapshot
 from garage_lite.services.backup.sources.source import (
     BackupSource,
@@ -36,6 +35,7 @@ from garage_lite.services.backup.sources.source import (
     is_single_node,
     position_of,
 )
+lazy from garage_lite.services.backup.sources.cluster import ClusterSource
 
 _PROBES: Final = struct.Struct("<3I")
 

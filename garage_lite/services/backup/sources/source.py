@@ -32,7 +32,6 @@ from garage_lite.core.block.resync import NOT_LOOKED_UP
 from garage_lite.core.cluster.layout.state import ROW as LAYOUT_ROW
 from garage_lite.core.cluster.table.node_state import state_row
 from garage_lite.core.disk.block.directories import open_directories
-from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
 from garage_lite.core.disk.fs.atomic import read_whole
 from garage_lite.core.disk.fs.causes import describe
 from garage_lite.core.disk.high_water import is_snapshot, older_metadata, ran_last
@@ -40,7 +39,6 @@ from garage_lite.core.disk.losses import read_losses, record_loss
 from garage_lite.core.disk.lsm.doctor import REDUNDANCY_CHECK, ExaminedStore, Thoroughness, examine
 from garage_lite.core.disk.monitor import Disks
 from garage_lite.core.disk.moved_metadata import refuse_moved_metadata
-from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
 from garage_lite.core.errors import DamagedRow, StorageFailed
 from garage_lite.core.findings import Findings, Severity
 from garage_lite.core.health.backups import IS_TRIAL, BackupRecord, GoodBackup
@@ -61,7 +59,6 @@ from garage_lite.core.model.settings import Setting
 from garage_lite.core.net.rpc.identity import NodeKey, load_node_key
 from garage_lite.core.store.keyring.records import KeyRecord, stored_records
 from garage_lite.core.store.mass_changes import open_changes
-from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 from garage_lite.core.table.specs import SUFFIX_BYTES
 from garage_lite.core.text.message import said, with_code
 from garage_lite.node import METALOG, refuse_unfinished_restore
@@ -86,6 +83,9 @@ from garage_lite.services.backup.sources.mounts import (
 )
 from garage_lite.services.backup.sources.settings import collect
 from garage_lite.services.backup.sources.snapshot import NO_LAYOUT
+lazy from garage_lite.core.disk.block.stopped import Presence, StoppedDirectories
+lazy from garage_lite.core.disk.pack.read_only import ReadOnlyBlocks
+lazy from garage_lite.core.table.doctor import REFERENCE_CHECK, BlockPresence, check_rows
 
 PAGE_ROWS: Final = 1024
 BATCH_BLOCKS: Final = 16

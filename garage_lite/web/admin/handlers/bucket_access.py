@@ -5,10 +5,10 @@ from __future__ import annotations
 from garage_lite.context.node import NodeContext
 from garage_lite.core.model.access.settings import Block, Ownership, has_object_acls
 from garage_lite.core.store.bucket_settings import OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
-from garage_lite.core.store.share_links import ShareLinks
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.buckets import bucket_json, config_of, existing_bucket
 from garage_lite.web.admin.protocol.operation import changes, reads
+lazy from garage_lite.core.store.share_links import ShareLinks
 lazy from garage_lite.web.admin.api.bucket_settings import (
     BucketAccessSwitchRequest,
     DeleteBucketPolicyRequest,

@@ -12,11 +12,8 @@ from garage_lite.core.model.authors import is_access_key
 from garage_lite.core.model.lifecycle import DAY_MS
 from garage_lite.core.records import unpack
 from garage_lite.core.store.files.principal import Principal
-from garage_lite.core.store.purge_plan import PurgeScope
-from garage_lite.core.store.restore_checks import RestorePoint
 from garage_lite.core.text.message import coded
 from garage_lite.core.workers.bucket_jobs import BucketJobs, BucketReport, KeyTally
-from garage_lite.core.workers.bucket_purge import PurgeJob
 from garage_lite.core.workers.bucket_restore import ADMINISTRATOR, RestoreJob
 from garage_lite.core.workers.restore_progress import RestoreProgress
 from garage_lite.web.admin.api import ops
@@ -25,6 +22,9 @@ from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.fields import format_date, parse_date_ms
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
+lazy from garage_lite.core.store.purge_plan import PurgeScope
+lazy from garage_lite.core.store.restore_checks import RestorePoint
+lazy from garage_lite.core.workers.bucket_purge import PurgeJob
 lazy from garage_lite.web.admin.api.objects import (
     BucketJobStatus,
     BucketPurge,

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 
 from garage_lite.core.health import file_systems
 from garage_lite.core.layout.durability import durability, places_of
-from garage_lite.core.layout.links import Links
 from garage_lite.core.layout.version import LayoutVersion
 from garage_lite.core.layout.zones import spelling_variants
 from garage_lite.web.i18n import english, translate
 lazy from garage_lite.context.node import NodeContext
+lazy from garage_lite.core.layout.links import Links
 lazy from garage_lite.web.admin.api.health import FileSystemWarning
 lazy from garage_lite.web.admin.api.layout import LayoutDurability, ZoneWarning
 

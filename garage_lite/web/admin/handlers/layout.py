@@ -12,7 +12,6 @@ from garage_lite.core.errors import NotAllowedHere
 from garage_lite.core.ids import NODE_ID_BYTES, NodeId
 from garage_lite.core.layout.history import LayoutHistory
 from garage_lite.core.layout.roles import NodeRole, Parameters
-from garage_lite.core.layout.statistics import Statistics, ZoneStatistics
 from garage_lite.core.layout.trackers import Tracker
 from garage_lite.core.text.message import said, with_code
 from garage_lite.units import format_size
@@ -26,6 +25,7 @@ from garage_lite.web.admin.handlers.durability import (
 from garage_lite.web.admin.protocol.errors import Malformed, bad_request
 from garage_lite.web.admin.protocol.fields import parse_id
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
+lazy from garage_lite.core.layout.statistics import Statistics, ZoneStatistics
 lazy from garage_lite.web.admin.api.cluster import NodeAssignedRole
 lazy from garage_lite.web.admin.api.common import GetClusterLayoutParameters
 lazy from garage_lite.web.admin.api.layout import (

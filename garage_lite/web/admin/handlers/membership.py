@@ -22,7 +22,6 @@ from garage_lite.core.net.rpc.transport import Unreachable
 from garage_lite.core.store.notifications import bucket_name
 from garage_lite.core.text.message import coded, shortened
 from garage_lite.core.wire.address import Peer
-from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.core.workers.retirement import MARK
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.health_probes import display_name
@@ -30,6 +29,7 @@ from garage_lite.web.admin.protocol.errors import bad_request, require_mesh
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
 lazy from garage_lite.core.net.mesh.join_client import preview_cluster, redeem_invitation
+lazy from garage_lite.core.wire.pairing.invitation import Invitation, decode
 lazy from garage_lite.core.workers.membership.own_files import count_own_files
 lazy from garage_lite.web.admin.api.membership import (
     DeleteSetAsideRowsRequest,

@@ -12,10 +12,10 @@ from garage_lite.core.health.kinds import ConditionKind, Details, finds, long_ou
 from garage_lite.core.net.lan.port_mapping import RouterPort
 from garage_lite.core.net.mesh.dial_back import request_dial_backs
 from garage_lite.core.wire.address import TcpAddress
-from garage_lite.core.wire.discovery.reachability import assess_reachability, is_public
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.protocol.errors import AdminError, as_admin_error, require_mesh
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
+lazy from garage_lite.core.wire.discovery.reachability import assess_reachability, is_public
 lazy from garage_lite.web.admin.api.cluster import (
     CheckReachabilityResponse,
     SetRouterPortRequest,

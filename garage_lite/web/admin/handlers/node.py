@@ -10,9 +10,6 @@ from garage_lite.core.cluster.table.coordinator import TableCoordinator
 from garage_lite.core.model.rowkeys import Table
 from garage_lite.core.table.specs import TABLE_NAMES
 from garage_lite.core.text.message import said
-from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
-from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
-from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, quorums_intersect
 from garage_lite.core.workers.runtime.runner import ENDED, Worker
 from garage_lite.core.workers.snapshots import PRUNED_NAME_PATTERN, SNAPSHOTS_KEPT, snapshot_name
 from garage_lite.core.workers.table.repair import (
@@ -33,6 +30,9 @@ from garage_lite.web.admin.handlers.cluster import (
 from garage_lite.web.admin.handlers.layout import align_columns, role_json
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
+lazy from garage_lite.core.workers.block.rebalance import BlockRepairWorker, RebalanceWorker
+lazy from garage_lite.core.workers.block.repair import BlockCountRepair, ClearResyncQueue
+lazy from garage_lite.core.workers.runtime.repair import Repair, RepairWorker, quorums_intersect
 lazy from garage_lite.web.admin.api.node import (
     ConnectionParameters,
     LocalCompactMetadataResponse,

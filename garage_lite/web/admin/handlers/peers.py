@@ -14,13 +14,13 @@ from garage_lite.core.model.settings import CLUSTER
 from garage_lite.core.net.mesh.admission import OpenInvitation
 from garage_lite.core.net.mesh.mesh import Mesh
 from garage_lite.core.wire.address import parse_peer
-from garage_lite.core.wire.discovery.reachability import ReachableAddresses
-from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
 from garage_lite.web.admin.api import ops
 from garage_lite.web.admin.handlers.layout import node_id
 from garage_lite.web.admin.protocol.errors import bad_request, require_mesh
 from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.admin.protocol.operation import Body, changes, reads
+lazy from garage_lite.core.wire.discovery.reachability import ReachableAddresses
+lazy from garage_lite.core.wire.pairing.invitation import encode, invitation_id, network_key
 lazy from garage_lite.web.admin.api.cluster import (
     ClusterInvitation,
     ClusterInvitationId,

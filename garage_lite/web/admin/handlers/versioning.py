@@ -16,7 +16,6 @@ from garage_lite.core.store.files.indexed import indexed_usage
 from garage_lite.core.store.listing.pages import VersionListMarker
 from garage_lite.core.store.listing.service import Listing
 from garage_lite.core.store.objects.service import Objects
-from garage_lite.core.store.restore_checks import emptied_ms
 from garage_lite.core.store.versions.emptying import Emptying, EmptyingPosition, Extent, Phase
 from garage_lite.core.store.versions.scan import START, measure
 from garage_lite.web.admin.api import ops
@@ -24,6 +23,7 @@ from garage_lite.web.admin.handlers.buckets import bucket_json, existing_bucket
 from garage_lite.web.admin.protocol.errors import bad_request
 from garage_lite.web.admin.protocol.members import MemberRule, Scope
 from garage_lite.web.admin.protocol.operation import changes, reads
+lazy from garage_lite.core.store.restore_checks import emptied_ms
 lazy from garage_lite.web.admin.api.bucket_settings import (
     BucketAccessSwitchRequest,
     BucketVersionUsage,

@@ -45,11 +45,11 @@ from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.handlers.endpoints import console_endpoints, link_addresses
 from garage_lite.web.console.handlers.logins import end_other_logins
 from garage_lite.web.console.handlers.member_operations import call_as_member, require_key_allowance
-from garage_lite.web.console.state.app_folder import app_folder, is_public
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
 from garage_lite.web.console.state.rights import principal_of, require_own_key
 from garage_lite.web.s3.body.integrity import DeclaredBody
 from garage_lite.web.s3.body.stream import RequestBody
+lazy from garage_lite.web.console.state.app_folder import app_folder, is_public
 
 _NAME: Final = re.compile(r"(?=.*\w)[^/*?$\x00-\x1f\x7f-\x9f\ud800-\udfff]{1,100}")
 _WILDCARD: Final = re.compile(r"[*?]|\${")

@@ -19,9 +19,7 @@ from aiohttp import web
 
 from garage_lite import __version__
 from garage_lite.core.errors import InvalidArgument
-from garage_lite.core.net.mesh.join_client import JoinFailed, preview_cluster
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.wire.pairing.invitation import Invitation, decode
 from garage_lite.core.wire.pairing.wordlist import fingerprint
 from garage_lite.web.admin.operations import call
 from garage_lite.web.admin.protocol.errors import bad_request
@@ -29,6 +27,8 @@ from garage_lite.web.admin.protocol.fields import format_date
 from garage_lite.web.console.handlers.pairing_client import PairingTarget, pair_with
 from garage_lite.web.console.state.context import Handler, RequestContext, Route, as_json
 from garage_lite.web.console.state.network import read_network
+lazy from garage_lite.core.net.mesh.join_client import JoinFailed, preview_cluster
+lazy from garage_lite.core.wire.pairing.invitation import Invitation, decode
 
 SKEW_SECONDS_MAX: Final = 900
 """S3 rejects requests whose clock skew is larger than this."""

@@ -14,7 +14,6 @@ from garage_lite.core.errors import Unavailable
 from garage_lite.core.ports import Entropy
 from garage_lite.core.text.message import coded, restored, said, shortened
 from garage_lite.core.wire.address import url_of
-from garage_lite.core.wire.pairing.invitation import encode
 from garage_lite.core.wire.pairing.protocol import seal, unseal
 from garage_lite.core.wire.pairing.spake2 import Spake2Exchange, Spake2Role, WrongCode
 from garage_lite.outgoing.client import SHORT_SECONDS, direct_route, new_session
@@ -23,6 +22,7 @@ from garage_lite.web.admin.handlers.peers import cluster_name
 from garage_lite.web.admin.protocol.errors import require_mesh
 from garage_lite.web.console.auth.setup_code import normalize_code
 from garage_lite.web.console.state.context import AttachedNode
+lazy from garage_lite.core.wire.pairing.invitation import encode
 
 ENTER_SECONDS: Final = 150.0
 """Timeout of the last step, in which the machine writes its configuration, starts its node and

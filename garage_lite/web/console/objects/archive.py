@@ -21,8 +21,8 @@ from garage_lite.web.console.objects.request import (
     send_all,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
-from garage_lite.web.s3.archive.selection import Selection, fits, zipped
 from garage_lite.web.s3.protocol.delivery import attachment
+lazy from garage_lite.web.s3.archive.selection import Selection, fits, zipped
 
 
 async def _selection(ctx: RequestContext, fields: dict[str, Any]) -> tuple[Files, Selection]:

@@ -42,9 +42,6 @@ from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
 from garage_lite.core.tasks import yielding
 from garage_lite.core.text.message import coded
-from garage_lite.core.workers.folders.record import EXAMPLES_MAX, Kind, Record, Request, Stop, Tally
-from garage_lite.core.workers.folders.run import NAMED_MAX
-from garage_lite.core.workers.folders.service import FolderJobs
 from garage_lite.web.admin.protocol.errors import AdminError, available, bad_request
 from garage_lite.web.console.handlers.audit import bucket_name
 from garage_lite.web.console.objects.request import (
@@ -61,6 +58,16 @@ from garage_lite.web.console.objects.undo import (
     undo_of_move,
 )
 from garage_lite.web.console.state.context import AccessLevel, RequestContext, Route, as_json
+lazy from garage_lite.core.workers.folders.record import (
+    EXAMPLES_MAX,
+    Kind,
+    Record,
+    Request,
+    Stop,
+    Tally,
+)
+lazy from garage_lite.core.workers.folders.run import NAMED_MAX
+lazy from garage_lite.core.workers.folders.service import FolderJobs
 
 KEYS_MAX: Final = 5000
 PREVIEW_US: Final = 1_000_000

@@ -19,8 +19,8 @@ from garage_lite.core.model.buckets import Versioning
 from garage_lite.core.store.files.selection import Item, Selection, parent_of
 from garage_lite.core.store.files.service import Files
 from garage_lite.core.store.versions.deletions import Cause, Deletion
-from garage_lite.core.workers.folders.record import Record, Request
-from garage_lite.core.workers.folders.service import FolderJobs
+lazy from garage_lite.core.workers.folders.record import Record, Request
+lazy from garage_lite.core.workers.folders.service import FolderJobs
 
 MOVED_ITEMS_MAX: Final = 1000
 """A move of more selected files and folders has no Undo. Each of them costs a read."""

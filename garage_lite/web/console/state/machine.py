@@ -16,8 +16,8 @@ from garage_lite.core.health.disks import DiskState
 from garage_lite.core.records import stored
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit
 from garage_lite.core.workers.runtime.job import JobState
-from garage_lite.web.console.state.disk_job import DiskJobs
-from garage_lite.web.console.state.old_data import OldData
+lazy from garage_lite.web.console.state.disk_job import DiskJobs
+lazy from garage_lite.web.console.state.old_data import OldData
 
 GIB = 2**30
 

@@ -10,7 +10,6 @@ from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.net.rpc.identity import key_from_seed
-from garage_lite.core.wire.pairing.invitation import decode, encode
 from garage_lite.core.wire.pairing.recovery_kit import RecoveryKit, unseal
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import SetupPlan
@@ -19,6 +18,7 @@ from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard import backup_choice, old_disk
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.console.wizard.storage import disk_notices
+lazy from garage_lite.core.wire.pairing.invitation import decode, encode
 
 NEW, JOIN, RESTORE, BACKUP = "new", "join", "restore", "backup"
 

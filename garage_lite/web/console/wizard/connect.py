@@ -33,11 +33,11 @@ from garage_lite.web.console.handlers.unused_disks import backup_page, has_disk_
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.page import button, document, notice, see_other
 from garage_lite.web.console.state.wizard_state import WizardEvent, WizardState
-from garage_lite.web.console.wizard import old_disk
 from garage_lite.web.console.wizard.bucket import make_default
 from garage_lite.web.console.wizard.steps import step, step_page
 from garage_lite.web.console.wizard.storage import disk_notices
 from garage_lite.web.s3.auth.signer import Signer
+lazy from garage_lite.web.console.wizard import old_disk
 
 _APPLICATION_BY_PURPOSE: Final = {
     "backups": "restic",

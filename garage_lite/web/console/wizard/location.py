@@ -8,8 +8,6 @@ from typing import Final
 from aiohttp import web
 
 from garage_lite.core.errors import GarageLiteError
-from garage_lite.core.wire.discovery.reachability import are_local
-from garage_lite.core.wire.pairing.invitation import decode
 from garage_lite.core.workers.runtime.variables import OFFLINE_READING
 from garage_lite.web.console.state.context import RequestContext, Route
 from garage_lite.web.console.state.machine import HoldsOtherNode, SetupPlan
@@ -17,6 +15,8 @@ from garage_lite.web.console.state.page import button, checkbox, field, notice, 
 from garage_lite.web.console.state.wizard_state import WizardEvent
 from garage_lite.web.console.wizard import old_disk, storage
 from garage_lite.web.console.wizard.steps import step, step_page
+lazy from garage_lite.core.wire.discovery.reachability import are_local
+lazy from garage_lite.core.wire.pairing.invitation import decode
 
 NAME_LENGTH_MAX: Final = 60
 

@@ -17,7 +17,6 @@ from garage_lite.core.errors import GarageLiteError
 from garage_lite.core.limits import GIB
 from garage_lite.web.admin.protocol.errors import AdminError
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.console.state.old_data import OldData, OldFolder, OldNode
 from garage_lite.web.console.state.page import (
     button,
     document,
@@ -27,6 +26,7 @@ from garage_lite.web.console.state.page import (
 )
 from garage_lite.web.console.wizard.offline_jobs import password_field, password_problem
 from garage_lite.web.i18n import size_text
+lazy from garage_lite.web.console.state.old_data import OldData, OldFolder, OldNode
 
 PAGE: Final = "/maintenance/old-data"
 _REFRESH_SECONDS: Final = 2

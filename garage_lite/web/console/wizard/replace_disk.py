@@ -21,7 +21,6 @@ from aiohttp import web
 from garage_lite.core.errors import GarageLiteError
 from garage_lite.privileged.protocol import Refused
 from garage_lite.web.console.state.context import RequestContext, Route, as_json
-from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep, DoubtfulTarget
 from garage_lite.web.console.state.page import (
     button,
     checkbox,
@@ -38,6 +37,7 @@ from garage_lite.web.console.wizard.offline_jobs import (
     set_up_machine,
     show_job,
 )
+lazy from garage_lite.web.console.state.disk_job import DiskJob, DiskPlan, DiskStep, DoubtfulTarget
 
 SCREEN: Final = "/#/settings/disks"
 _GONE: Final = "gone"

@@ -23,10 +23,7 @@ from garage_lite.core.model.tags import OBJECT_TAGS_MAX, Tags, initial_attribute
 from garage_lite.core.store.objects.requests import PutRequest
 from garage_lite.web.http.response import HttpResponse
 from garage_lite.web.s3.auth.lock_headers import requested_lock
-from garage_lite.web.s3.auth.post_policy import PostPolicy, read_policy
-from garage_lite.web.s3.auth.post_signature import missing_field
 from garage_lite.web.s3.auth.sigv4 import UNSIGNED_PAYLOAD
-from garage_lite.web.s3.body.form_data import FormReader, boundary_of, encoded_name
 from garage_lite.web.s3.body.integrity import DeclaredBody, parse_declared_body
 from garage_lite.web.s3.body.stream import RequestBody, Stream
 from garage_lite.web.s3.handlers.expiration import expiration_headers
@@ -46,6 +43,9 @@ from garage_lite.web.s3.protocol.responses import object_location
 from garage_lite.web.s3.protocol.spelling import normalize_headers
 from garage_lite.web.s3.protocol.tags import parse_tagging, parse_tagging_header
 from garage_lite.web.s3.protocol.xml import DECLARATION, escape
+lazy from garage_lite.web.s3.auth.post_policy import PostPolicy, read_policy
+lazy from garage_lite.web.s3.auth.post_signature import missing_field
+lazy from garage_lite.web.s3.body.form_data import FormReader, boundary_of, encoded_name
 
 _FILE_NAME: Final = "${filename}"
 _STATUSES: Final = {"200": 200, "201": 201}

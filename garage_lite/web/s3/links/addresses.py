@@ -20,9 +20,9 @@ import unicodedata
 from typing import Final
 
 from garage_lite.core.store.catalog.cache import CatalogCache
-from garage_lite.core.store.share_links import LinkKind, ShareLink, find_link, valid_links
 from garage_lite.web.http.redaction import SHARE_PATH
 from garage_lite.web.s3.links.media import file_type
+lazy from garage_lite.core.store.share_links import LinkKind, ShareLink, find_link, valid_links
 
 PDF_KEY_PREFIX: Final = b"_pdf/"
 _PDF_KEY: Final = re.compile(rb"_pdf/([0-9a-f]{16})/([0-9a-f]{32})/")
