@@ -6,6 +6,7 @@ Only root gets Debian packages installed: nothing here calls sudo.
 
 from __future__ import annotations
 
+import fcntl
 import functools
 import hashlib
 import os
@@ -203,16 +204,20 @@ def ensure_from_conda(program: Path) -> bool:
 
 
 def _ensure_conda_package(package: str, prefix: Path) -> bool:
+    """Several of pytest's workers may ask for one package at once, so they take turns."""
     stamp = prefix / "installed"
-    if stamp.exists() and stamp.read_text() == package:
-        return True
-    if not shutil.which("micromamba"):
-        return False
-    say(f"installing {package} from conda-forge")
-    shutil.rmtree(prefix, ignore_errors=True)
-    options = ("--yes", "--quiet", "--override-channels", "--channel=conda-forge")
-    run(["micromamba", "create", *options, "--prefix", prefix, package])
-    stamp.write_text(package)
+    prefix.parent.mkdir(parents=True, exist_ok=True)
+    with open(f"{prefix}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if stamp.exists() and stamp.read_text() == package:
+            return True
+        if not shutil.which("micromamba"):
+            return False
+        say(f"installing {package} from conda-forge")
+        shutil.rmtree(prefix, ignore_errors=True)
+        options = ("--yes", "--quiet", "--override-channels", "--channel=conda-forge")
+        run(["micromamba", "create", *options, "--prefix", prefix, package])
+        stamp.write_text(package)
     return True
 
 

@@ -3,6 +3,8 @@
 import os
 import subprocess
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -135,3 +137,20 @@ def test_an_old_python_gets_the_same_command_with_uv():
         with_uv == "    uv run --no-project --python 3.15 packaging/bootstrap.py test -k 'a or b'"
     )
     assert not bootstrap.unsupported("linux", (3, 15), command)
+
+
+def test_workers_that_need_one_python_at_once_install_it_once(tmp_path, monkeypatch):
+    installed = []
+
+    def install(command):
+        installed.append(command[-1])
+        time.sleep(0.1)
+        command[-2].mkdir(exist_ok=True)
+
+    monkeypatch.setattr(environment, "ROOT", tmp_path)
+    monkeypatch.setattr(environment, "run", install)
+    monkeypatch.setattr(environment.shutil, "which", {"micromamba": "/micromamba"}.get)
+    with ThreadPoolExecutor(2) as pool:
+        found = set(pool.map(environment.find_python, ["3.6", "3.6"]))
+    assert installed == ["python=3.6"]
+    assert found == {tmp_path / "build/python-3.6/bin/python3"}
