@@ -75,6 +75,9 @@ DELETED_PERCENT = 3
 FACTS = "household.json"
 BLOCK_BYTES = 32
 PACK_BLOCKS = 320
+LAST_PACK_IDS = b"\xff\xff"
+"""A backup reads packs in the order of their ids. It thus begins with the files that a benchmark
+uploads, whose blocks are large enough to fill its buffers."""
 FLUSH_FILES = 750
 """The uploads that fill a memtable."""
 PROBE = Path(__file__).with_name("probe")
@@ -210,7 +213,7 @@ class _Uploads:
             self._write_pack()
 
     def _write_pack(self) -> None:
-        pack, content = blake3(self._unpacked[0][0]).digest(length=8), bytearray()
+        pack, content = LAST_PACK_IDS + blake3(self._unpacked[0][0]).digest(length=6), bytearray()
         for block, piece in self._unpacked:
             at = Location(pack, len(content), len(piece))
             content += encode_header(PackRecord(block, at)) + piece

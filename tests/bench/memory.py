@@ -191,7 +191,6 @@ def start(node: Household, *, with_tls: bool, sections: Sequence[str] = ("s3_api
             return client.call("HEAD", BUCKET).status == 200
         return False
 
-    node.environment["NEW_PACKS_FIRST"] = "1"
     node.launch()
     until(answers, WAIT_SECONDS, process=node.process, log=node.log_tail)
     return connect

@@ -44,19 +44,7 @@ def restore_in_one_pass(run):
     replace(run, "READ_FIRST_BYTES_MAX", 0)
 
 
-def sort_new_packs_first(system):
-    """A backup reads packs by their ids of 8 bytes, and only new ones can fill its buffers."""
-    token = system.SystemEntropy.token
-
-    def low_token(self, length):
-        return bytes(2) + token(self, 6) if length == 8 else token(self, length)
-
-    if "NEW_PACKS_FIRST" in system.environment():
-        replace(system.SystemEntropy, "token", low_token)
-
-
 CHANGES = {
-    "garage_lite.system": sort_new_packs_first,
     "garage_lite.core.block.pack_format": keep_node_packs,
     "garage_lite.services.backup.repository.prune": keep_backup_packs,
     "garage_lite.services.backup.restore.run": restore_in_one_pass,
