@@ -206,7 +206,7 @@ MEMORY_GARBAGE: Final = 8 * MIB
 """Growth above MEMORY_KEPT after which unreachable reference cycles are collected at once."""
 MEMORY_BASE: Final = 73 * MIB
 """The interpreter, libraries and server, as measured on the single file after a login and a backup:
-63 MiB of anonymous memory, and the 10 MiB of mapped files that stay in use when memory is short.
+63 MiB of anonymous memory, and about 10 MiB of mapped files that stay in use when memory is short.
 A node that runs from source needs 8 MiB more."""
 MEMORY_CONNECTIONS: Final = 8 * MIB
 """A hundred transfers over TLS, each with its state and the chunk it has yet to account for."""
